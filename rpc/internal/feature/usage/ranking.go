@@ -3,7 +3,6 @@ package usage
 import (
 	"cmp"
 	"context"
-	"math"
 	"slices"
 	"strings"
 
@@ -71,14 +70,6 @@ func pageOf[M proto.Message](ctx context.Context, t *top, describe func(ranked) 
 		}
 	}
 	return page.Items, t.stop, nil
-}
-
-// costRank returns a number that sorts as the cost does. An unknown cost sorts below 0.
-func costRank(cost float64, known bool) int64 {
-	if !known {
-		return -1
-	}
-	return int64(math.Float64bits(math.Abs(cost)))
 }
 
 // checkPage returns the page size and the order of a list, which is by time or by one of others.

@@ -56,9 +56,6 @@ func (r *Reader) startBudget(ctx context.Context) {
 	r.Rows.Budget = view.Budget
 }
 
-// A name is the name of an agent, or the name and version of a template.
-type name struct{ name, version string }
-
 // A namedCell is a cell with the results of namesOf, and one of its tags.
 type namedCell struct {
 	cell

@@ -1,6 +1,6 @@
 package usage
 
-// This file counts traces by the hour of their start.
+// This file reads the totals of traces by the hour of their start.
 
 import (
 	"cmp"
@@ -9,32 +9,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
-
-func (t *traceRow) hasDuration() bool { return t.isTimed && t.latest > t.earliest }
-
-// durationMs includes pauses, as the hourly totals do. It returns 0 if the duration is unknown.
-func (t *traceRow) durationMs() int64 {
-	if !t.hasDuration() {
-		return 0
-	}
-	return max(0, t.latest-t.earliest) / millisecond
-}
-
-func (t *traceRow) totals() *totals {
-	sum := single(t.failure != 0, t.durationMs(), false)
-	sum.setInterruption(t.outcome())
-	return &sum
-}
-
-// countTrace adds a trace to its hour if sign is 1, and removes it if it is -1.
-func (d deltas) countTrace(row *traceRow, sign int64) {
-	if row.Position == 0 || row.session == 0 {
-		return
-	}
-	labels := cell{environment: row.environment, release: row.release, tags: row.tags}
-	labels.application = application{isMarked: row.services != "", service: row.services}
-	d.at(labels.append(appendOrdered([]byte{kindTraceHour}, bucketOf(row.Time, hour)))).add(row.totals(), sign)
-}
 
 // hasRollups reports whether the search selects only by time and labels.
 func (s *traceSearch) hasRollups() bool {

@@ -22,29 +22,6 @@ import (
 // maxUnlistedRead bounds the sessions of one term that are read for a warning.
 const maxUnlistedRead = 400
 
-// unlistedTerms returns continuesTerm if it applies, and a term for each entry that a session was sent but does not show.
-func (s *step) unlistedTerms(n *pb.Node, metadata subject.Resolved) (terms []term) {
-	if holdsNoCalls(n) {
-		return nil
-	}
-	if recorded.ContinuedSession(n) != "" {
-		terms = append(terms, continuesTerm)
-	}
-	_, digests, err := subject.Entries(s.view, n)
-	s.ok(err)
-	for _, digest := range metadata.Unlisted(digests) {
-		terms = append(terms, unlistedTerm(digest))
-	}
-	return terms
-}
-
-// holdsNoCalls reports whether the server created a session for shared spans or for checkpoints.
-func holdsNoCalls(n *pb.Node) bool {
-	rollover := n.GetRecording().GetRollover()
-	isForCheckpoints := rollover != nil && rollover.Day == ""
-	return recorded.HoldsSharedSpans(n) || isForCheckpoints
-}
-
 // Causes selects the unlisted sessions that a read warns of.
 type Causes int
 

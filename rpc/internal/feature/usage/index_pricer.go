@@ -1,12 +1,10 @@
 package usage
 
-import (
-	"time"
+// This file finds the price of a cell.
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 )
 
@@ -19,48 +17,6 @@ type Pricer struct {
 // NewPricer returns the pricer for a tenant's price table, which may be nil.
 func NewPricer(row *logpb.Prices) *Pricer {
 	return &Pricer{currency: prices.Currency(row), rates: prices.NewResolver(row)}
-}
-
-// Currency returns the currency of the costs.
-func (p *Pricer) Currency() string { return p.currency }
-
-// Cost returns what the call in a response, or in an embedding or reranking span, adds to the cost in Usage. It returns
-// nil if the node is no call or has no price.
-func (p *Pricer) Cost(n *pb.Node) *float64 {
-	f := billedContribution(n)
-	sum, priced := p.lineOf(f).cost(&f.totals)
-	return rounded(sum, priced > 0)
-}
-
-// callCost prices the call that a request describes. It returns nil if that has no price.
-func (p *Pricer) callCost(req *pb.ListPricesRequest, now time.Time) (*float64, error) {
-	if max(len(req.CallModel), len(req.CallHost), len(req.CallServiceTier)) > graph.MaxNameBytes {
-		return nil, graph.Invalidf("call_model", "the model, host and service tier have at most %d bytes each", graph.MaxNameBytes)
-	}
-	f := &contribution{time: now.UnixNano()}
-	f.model = statedModel(req.CallModel)
-	f.totals = single(false, 0, false)
-	f.setTokens(&pb.TokenUsage{
-		PromptTokens: req.CallPromptTokens, CompletionTokens: req.CallCompletionTokens,
-		CachedTokens: req.CallCachedTokens, CacheCreationTokens: req.CallCacheCreationTokens,
-	})
-	lowest := min(req.CallPromptTokens, req.CallCompletionTokens, req.CallCachedTokens, req.CallCacheCreationTokens)
-	if lowest < 0 || f.counters[outOfRange] > 0 {
-		return nil, graph.Invalidf("call_prompt_tokens", "each count of tokens must be 0 to %d", int64(maxAmount))
-	}
-	f.setMedia(&pb.MediaUsage{}) // the tokens are text
-	f.setBilling(&pb.ModelCall{Host: req.CallHost, ServiceTier: req.CallServiceTier}, nil)
-	sum, priced := p.lineOf(f).cost(&f.totals)
-	return rounded(sum, priced > 0), nil
-}
-
-// LostCost estimates what a response cost in addition because some of its input tokens missed the prompt cache. It
-// returns nil if the model has no price.
-func (*Service) LostCost(row *logpb.Prices, n *pb.Node, tokens int64) (cost *float64, currency string) {
-	p, f := NewPricer(row), billedContribution(n)
-	f.setLostTokens(tokens)
-	l := p.lineOf(f)
-	return rounded(l.lostCost(&f.totals), l.rate != nil), p.currency
 }
 
 // line decides how the calls of a cell on a UTC day are priced: by the tenant's price, else by the cost that they
@@ -91,8 +47,6 @@ func (p *Pricer) line(c cell, dayBucket int64) line {
 	}
 	return l
 }
-
-func (p *Pricer) lineOf(f *contribution) line { return p.line(f.cell, bucketOf(f.time, day)) }
 
 // setMedia sets the media of a call whose tokens are set. m may be nil.
 func (f *contribution) setMedia(m *pb.MediaUsage) {
@@ -128,17 +82,4 @@ func (f *contribution) setMedia(m *pb.MediaUsage) {
 	}
 	copy(c[mediaCounts:], n[:])
 	f.media = prices.MediaOf(n, m)
-}
-
-// billedContribution returns the part of a node's contribution that its price depends on.
-func billedContribution(n *pb.Node) *contribution {
-	f := &contribution{time: graph.Time(n)}
-	switch {
-	case n.GetResponse() != nil && stored.IsCall(n):
-		f.model = statedModel(n.GetResponse().GetMetadata().GetModel())
-		f.setChatCall(n)
-	case isSpanCall(stored.Span(n)):
-		f.setSpanCall(stored.Span(n))
-	}
-	return f
 }

@@ -1,10 +1,13 @@
 package usage
 
+// This file files each score under the call that it counts for, and follows the changes of that call.
+
 import (
 	"cmp"
 	"maps"
 	"math"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -13,8 +16,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
-
-// This file files each score under the call that it counts for, and follows the changes of that call.
 
 // A scoreTarget is a response, or else the answer of a trace, or else a whole session.
 type scoreTarget struct {
@@ -215,3 +216,19 @@ func (s *step) hasMembers(session graph.Position, t pb.NodeType) bool {
 	n, err := s.view.CountNodes(session, t)
 	return s.ok(err) && n > 0
 }
+
+// maxSharedRunes bounds a label that the daily totals keep without a definition.
+const maxSharedRunes = 32
+
+func isShortLabel(label string) bool {
+	return label != "" && utf8.RuneCountInString(label) <= maxSharedRunes
+}
+
+// setScoreValue splits a number into integers, so that sums are exact to 15 decimal places and can be subtracted.
+func (t *totals) setScoreValue(value float64) {
+	whole, fraction := math.Modf(max(-maxAmount, min(value, maxAmount)))
+	t.counters[numericScores], t.counters[scoreUnits] = 1, int64(whole)
+	t.setStated(fraction)
+}
+
+func (t *totals) scoreSum() float64 { return float64(t.counters[scoreUnits]) + t.stated() }

@@ -6,24 +6,9 @@ package usage
 import (
 	"math"
 
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
-
-// A record is late if it arrives more than lateAfter after its start.
-const lateAfter = day
-
-func arrivalOf(n *pb.Node) int64 { return stored.ArrivedAt(n).AsTime().UnixNano() }
-
-// countLate counts a step or a trace if it is late.
-func (d deltas) countLate(t *traceStep, sign int64) {
-	if t.Time < t.arrived-lateAfter {
-		key := appendOrdered([]byte{kindLate}, bucketOf(t.arrived, day))
-		d.at(appendOrdered(key, bucketOf(t.Time, day))).counters[count] += sign
-	}
-}
 
 // earliestOnTime returns the earliest start of a record that arrived in a range, which may be nil, and is not late.
 func earliestOnTime(arrival *selection.Range) int64 {

@@ -8,7 +8,6 @@ import (
 	"context"
 	"regexp"
 	"slices"
-	"unicode/utf8"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
@@ -22,8 +21,6 @@ import (
 const (
 	// otherLabel replaces a label that is not kept.
 	otherLabel = "other"
-	// maxSharedRunes bounds a label that is kept without a definition.
-	maxSharedRunes = 32
 	// minAnonymous is how many conversations without a user must have a one-word label before it counts as shared.
 	// Several are needed, because such conversations may all be one person's.
 	minAnonymous = 5
@@ -32,10 +29,6 @@ const (
 )
 
 var plainWord = regexp.MustCompile(`^[\pL\pM\p{So}_-]+$`)
-
-func isShortLabel(label string) bool {
-	return label != "" && utf8.RuneCountInString(label) <= maxSharedRunes
-}
 
 type scoreLabel struct{ score, label string }
 

@@ -3,14 +3,12 @@ package usage
 import (
 	"cmp"
 	"context"
-	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
@@ -19,7 +17,6 @@ import (
 // Limits of a session summary.
 const (
 	firstPromptRunes = 200
-	maxNames         = 100
 	// maxSkippedPrompts bounds the search for a first prompt that an importer has not made up.
 	maxSkippedPrompts = 8
 	// maxSkippedAsides bounds the search for the last response that is no aside.
@@ -165,29 +162,6 @@ func (r *Reader) withoutAsides(ctx context.Context, whole *pb.SessionSummary, at
 	return own, err
 }
 
-// startOf returns the time of a session's first turn, or of its creation if that is earlier. It skips the removed nodes, and
-// the history that was resent from a previous session.
-func startOf(v graph.View, at graph.Position, session *pb.Node, removed map[graph.Position]bool) (int64, error) {
-	start := graph.Time(session)
-	continues := recorded.ContinuedSession(session) != ""
-	for _, typ := range []pb.NodeType{promptType, responseType} { // a call without text has no prompt
-		for e, err := range v.Walk(graph.Walk{Session: at, Type: typ, OldestFirst: true}) {
-			var turn *pb.Node
-			if err == nil && continues {
-				turn, _, err = nodeAt(v, e.Position)
-			}
-			if err != nil {
-				return 0, err
-			}
-			if !removed[e.Position] && !recorded.IsHistory(turn) {
-				start = min(start, e.Time)
-				break
-			}
-		}
-	}
-	return start, nil
-}
-
 func (r *Reader) addBeginning(s *pb.SessionSummary, at graph.Position) error {
 	session, err := stored.Decode(r.View.NodeAt(at))
 	if err != nil {
@@ -282,9 +256,4 @@ func (r *Reader) addUsage(ctx context.Context, s *pb.SessionSummary, at graph.Po
 	s.Tags = sortedNames(tags)
 	s.Scores = s.Usage.Scores
 	return err
-}
-
-func sortedNames(set map[string]bool) []string {
-	delete(set, "")
-	return slices.Sorted(maps.Keys(set))[:min(len(set), maxNames)]
 }

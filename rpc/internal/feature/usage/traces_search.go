@@ -16,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/provenance"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
@@ -335,4 +336,11 @@ func tracePage[M proto.Message](s *traceSearch, kind byte, describe func(value [
 	}
 	s.next = s.stop
 	return page.Items, s.token(s.stop), nil
+}
+
+func checkOutcome(outcome string) error {
+	if outcome == stored.Succeeded || outcome == stored.Failed || slices.Contains(interruptions, outcome) {
+		return nil
+	}
+	return graph.Invalidf("outcome", "%.64q is unknown; use succeeded, failed, paused or abandoned", outcome)
 }

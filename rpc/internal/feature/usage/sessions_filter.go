@@ -81,9 +81,6 @@ type posting struct {
 	done func() bool
 }
 
-// end sorts after every encoded place.
-const end = "\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff\xff"
-
 // A clause holds for the sessions that have any of its terms.
 type clause []posting
 

@@ -1,5 +1,7 @@
 package usage
 
+// This file selects calls and traces by their scores.
+
 import (
 	"cmp"
 	"context"
@@ -18,52 +20,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
-// This file sums scores and filters by them.
-
-// Limits of a request and of a row.
-const (
-	maxScoreFilters = 16
-	maxScoreNames   = 100
-	maxScoreLabels  = 50
-)
-
-// setScoreValue splits a number into integers, so that sums are exact to 15 decimal places and can be subtracted.
-func (t *totals) setScoreValue(value float64) {
-	whole, fraction := math.Modf(max(-maxAmount, min(value, maxAmount)))
-	t.counters[numericScores], t.counters[scoreUnits] = 1, int64(whole)
-	t.setStated(fraction)
-}
-
-func (t *totals) scoreSum() float64 { return float64(t.counters[scoreUnits]) + t.stated() }
-
-// scores returns the summaries by name, or nil.
-func (t *tally) scores() map[string]*pb.ScoreSummary {
-	var all map[string]*pb.ScoreSummary
-	var byName tally
-	for l, sum := range *t {
-		if l.score == "" {
-			continue
-		}
-		if all == nil {
-			all = map[string]*pb.ScoreSummary{}
-		}
-		s := cmp.Or(all[l.score], &pb.ScoreSummary{Labels: map[string]int64{}})
-		all[l.score] = s
-		s.Count += sum.counters[count]
-		if l.label != "" {
-			s.Labels[l.label] = sum.counters[count]
-		}
-		byName.of(line{score: l.score}).add(sum, 1)
-	}
-	keepMostFrequent(all, maxScoreNames, (*pb.ScoreSummary).GetCount)
-	for name, s := range all {
-		sum := byName.of(line{score: name})
-		numbers := sum.counters[numericScores]
-		s.Mean = rounded(sum.scoreSum()/float64(numbers), numbers > 0)
-		keepMostFrequent(s.Labels, maxScoreLabels, func(n int64) int64 { return n })
-	}
-	return all
-}
+// maxScoreFilters bounds the score filters of a request.
+const maxScoreFilters = 16
 
 // scoreLimitWarnings returns a warning if the summaries of a total have reached a limit.
 func scoreLimitWarnings(all map[string]*pb.ScoreSummary) []string {
@@ -73,18 +31,6 @@ func scoreLimitWarnings(all map[string]*pb.ScoreSummary) []string {
 		}
 	}
 	return nil
-}
-
-func keepMostFrequent[V any](m map[string]V, limit int, countOf func(V) int64) {
-	if len(m) <= limit {
-		return
-	}
-	names := slices.SortedFunc(maps.Keys(m), func(a, b string) int {
-		return cmp.Or(cmp.Compare(countOf(m[b]), countOf(m[a])), strings.Compare(a, b))
-	})
-	for _, name := range names[limit:] {
-		delete(m, name)
-	}
 }
 
 // A scoreFilter is a condition on the scores with one name. Without an operator, any value meets it.

@@ -9,30 +9,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/subject"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
-
-func digesterOf(tx *derived.Tx) subject.Digester {
-	return subject.Digester{Key: tx.Secret, Tenant: tx.Tenant}
-}
-
-func resolveSession(tx *derived.Tx, v graph.View, s *pb.Session) (subject.Resolved, error) {
-	return digesterOf(tx).Resolve(v, &pb.Node{Id: s.GetId(), NodeData: &pb.Node_Session{Session: s}})
-}
-
-// metadataTerms returns the terms of an entry of resolved metadata.
-func metadataTerms(key, resolved string) []term {
-	value, _, _ := subject.Split(resolved)
-	if alias, masked := subject.Alias(resolved); masked {
-		return []term{metadataTerm(key, value), metadataTerm(key, alias)}
-	}
-	return []term{metadataTerm(key, value)}
-}
 
 // metadataClause returns the clause for the sessions that have an entry, had it before it was masked, or may have had it.
 func (r *Reader) metadataClause(filterKey, value string) (c clause) {

@@ -1,8 +1,9 @@
 package usage
 
+// This file sums and prices totals. Replies and the ranks of sessions share it, so they agree.
+
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"slices"
 	"strconv"
@@ -74,13 +75,6 @@ func (l line) lostCost(t *totals) float64 {
 	return l.rate.LostCost(c[lostTokens], c[rewrittenTokens], c[hourRewrittenTokens])
 }
 
-// needsPrice reports whether a price for the model would give the line a cost. Rerankers are often priced by the call.
-func (l line) needsPrice(t *totals) bool {
-	isUnpriced := l.model != "" && l.rate == nil && !l.stated && l.lacks != prices.Breakdown
-	isBillable := t.counters[count] > t.counters[withoutTokens] || l.kind == rerankCall || l.media != ""
-	return isUnpriced && isBillable
-}
-
 // A tally sums one group. It keeps tokens by line and prices them last, so that the cost does not depend on the buckets.
 type tally map[line]*totals
 
@@ -94,49 +88,6 @@ func (t *tally) of(l line) *totals {
 		(*t)[l] = sum
 	}
 	return sum
-}
-
-func (t *tally) add(other *tally) {
-	for l, sum := range *other {
-		t.of(l).add(sum, 1)
-	}
-}
-
-func (t *tally) rangeWarnings() []string {
-	for _, sum := range *t {
-		if sum.counters[outOfRange] > 0 {
-			return []string{"the totals leave out implausible values: token counts or milliseconds above 10^12, or costs above 10^6 USD"}
-		}
-	}
-	return nil
-}
-
-// maxTierWarnings bounds the models and tiers that a reply warns of.
-const maxTierWarnings = 10
-
-// tierWarnings names the service tiers, the media and the web searches without a price.
-func (t *tally) tierWarnings() (warnings []string) {
-	for l, sum := range *t {
-		if _, priced := l.cost(sum); l.unpricedTier != "" && priced > 0 {
-			warnings = append(warnings, fmt.Sprintf("the service tier %q of %q has no price, so its calls cost the standard price; "+
-				"set one with `memory-graph price set --service-tier`", l.unpricedTier, l.model))
-		}
-		if l.lacks == prices.Breakdown && sum.counters[count] > sum.counters[withoutTokens] {
-			warnings = append(warnings, fmt.Sprintf("calls of %q do not say which of their tokens are audio or images, so they are unpriced; "+
-				"record the provider's whole usage", l.model))
-		} else if l.lacks != "" && l.lacks != prices.Breakdown {
-			warnings = append(warnings, fmt.Sprintf("calls of %q are unpriced, because their audio or images have no price; "+
-				"set one with `memory-graph price set --%s`", l.model, l.lacks))
-		}
-		usesRate := l.rate != nil && !l.stated
-		if usesRate && l.rate.PerWebSearch == nil && sum.counters[webSearches] > 0 {
-			warnings = append(warnings, fmt.Sprintf("the web searches of %q have no price, so the cost leaves them out; "+
-				"set one with `memory-graph price set --per-web-search`", l.model))
-		}
-	}
-	slices.Sort(warnings)
-	warnings = slices.Compact(warnings)
-	return warnings[:min(len(warnings), maxTierWarnings)]
 }
 
 // A subtotal is the calls of one kind, or of all.
@@ -220,4 +171,57 @@ func latency(h histogram, sum int64) *pb.Latency {
 		Count: n, MeanMs: float64(sum) / float64(n),
 		P50Ms: h.percentile(50), P90Ms: h.percentile(90), P95Ms: h.percentile(95), P99Ms: h.percentile(99),
 	}
+}
+
+// Limits of a row of a reply.
+const (
+	maxNames       = 100
+	maxScoreNames  = 100
+	maxScoreLabels = 50
+)
+
+// scores returns the summaries by name, or nil.
+func (t *tally) scores() map[string]*pb.ScoreSummary {
+	var all map[string]*pb.ScoreSummary
+	var byName tally
+	for l, sum := range *t {
+		if l.score == "" {
+			continue
+		}
+		if all == nil {
+			all = map[string]*pb.ScoreSummary{}
+		}
+		s := cmp.Or(all[l.score], &pb.ScoreSummary{Labels: map[string]int64{}})
+		all[l.score] = s
+		s.Count += sum.counters[count]
+		if l.label != "" {
+			s.Labels[l.label] = sum.counters[count]
+		}
+		byName.of(line{score: l.score}).add(sum, 1)
+	}
+	keepMostFrequent(all, maxScoreNames, (*pb.ScoreSummary).GetCount)
+	for name, s := range all {
+		sum := byName.of(line{score: name})
+		numbers := sum.counters[numericScores]
+		s.Mean = rounded(sum.scoreSum()/float64(numbers), numbers > 0)
+		keepMostFrequent(s.Labels, maxScoreLabels, func(n int64) int64 { return n })
+	}
+	return all
+}
+
+func keepMostFrequent[V any](m map[string]V, limit int, countOf func(V) int64) {
+	if len(m) <= limit {
+		return
+	}
+	names := slices.SortedFunc(maps.Keys(m), func(a, b string) int {
+		return cmp.Or(cmp.Compare(countOf(m[b]), countOf(m[a])), strings.Compare(a, b))
+	})
+	for _, name := range names[limit:] {
+		delete(m, name)
+	}
+}
+
+func sortedNames(set map[string]bool) []string {
+	delete(set, "")
+	return slices.Sorted(maps.Keys(set))[:min(len(set), maxNames)]
 }

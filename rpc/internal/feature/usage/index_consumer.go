@@ -1,5 +1,8 @@
 package usage
 
+// This file applies the changes of the graph to the rows. A new call stores its contribution and adds it to the hour of its
+// session, which in turn changes the rollups and the terms.
+
 import (
 	"bytes"
 	"cmp"
@@ -12,7 +15,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
 
@@ -56,30 +58,6 @@ func Consumer(metadataKeys []string) derived.Consumer {
 		},
 		Refresh: refreshRanks,
 	}
-}
-
-// A header holds the properties under which the rows of a session are indexed. A session that is not in the graph has
-// the zero header, and its members count under that until they are removed too.
-type header struct {
-	started int64
-	// values has the value of each configured metadata key.
-	values []string
-	// terms has anySession and the terms of the metadata.
-	terms []term
-}
-
-func (h *header) encode() []byte {
-	if len(h.terms) == 0 {
-		return nil
-	}
-	b := appendOrdered(nil, h.started)
-	for _, value := range h.values {
-		b = appendText(b, value)
-	}
-	for _, t := range h.terms {
-		b = appendText(b, string(t))
-	}
-	return b
 }
 
 // deltas are pending additions to rows. A key is the kind and then the key of the row.
@@ -161,111 +139,6 @@ func (s *step) apply(changes []derived.Change) {
 	s.flushGroups()
 	s.rankSessions()
 	s.refreshTraces()
-}
-
-// staleHeaders returns the sessions whose metadata or start may have changed.
-func (s *step) staleHeaders(changes []derived.Change) []graph.Position {
-	stale := map[graph.Position]bool{}
-	mark := func(session graph.Position) { stale[session] = !s.removed[session] && len(s.header(session).terms) > 0 }
-	for _, c := range changes {
-		switch typ := cmp.Or(c.New, c.Old).Type; {
-		case typ == sessionType:
-			stale[c.Position] = c.New != nil
-		case typ != promptType && typ != responseType: // only turns decide the start
-		case c.Old != nil && c.New != nil && !s.moved(c): // the update leaves the start as it is
-		case c.Old != nil:
-			for _, session := range []graph.Position{c.Old.Session, cmp.Or(c.New, c.Old).Session} {
-				if !stale[session] {
-					mark(session)
-				}
-			}
-		case !stale[c.New.Session]:
-			if n, err := c.New.Node(); s.ok(err) && graph.Time(n) < s.header(c.New.Session).started {
-				mark(c.New.Session)
-			}
-		}
-	}
-	maps.DeleteFunc(stale, func(_ graph.Position, isStale bool) bool { return !isStale })
-	return slices.Sorted(maps.Keys(stale))
-}
-
-// moved reports whether an update gives a node another session or time, or makes history a call.
-func (s *step) moved(c derived.Change) bool {
-	before, err := c.Old.Node()
-	after, otherErr := c.New.Node()
-	if !s.ok(cmp.Or(err, otherErr)) {
-		return false
-	}
-	return c.Old.Session != c.New.Session || graph.Time(before) != graph.Time(after) || recorded.IsHistory(before) != recorded.IsHistory(after)
-}
-
-func (s *step) emptyHeader() *header { return &header{values: make([]string, len(s.keys))} }
-
-func (s *step) header(session graph.Position) *header {
-	if h := s.headers[session]; h != nil {
-		return h
-	}
-	h := s.emptyHeader()
-	if value, err := s.tx.Get(kindSession, sessionKey(session)); s.ok(err) && value != nil {
-		d := decoder{rest: value}
-		h.started = d.ordered()
-		for i := range h.values {
-			h.values[i] = d.text()
-		}
-		for len(d.rest) > 0 {
-			h.terms = append(h.terms, term(d.text()))
-		}
-		s.ok(d.err)
-	}
-	s.headers[session] = h
-	return h
-}
-
-func (s *step) deriveHeader(session graph.Position) *header {
-	h := s.emptyHeader()
-	n, _ := s.node(session)
-	if n == nil {
-		return h
-	}
-	h.terms = []term{anySession}
-	members := recorded.WithRemnants(s.tx.View) // live and archived, whichever this step applies
-	if lacks, err := lacksRemnants(s.tx.View, session, n.Id); s.ok(err) && lacks {
-		h.terms = append(h.terms, noRemnantsTerm)
-	}
-	started, err := startOf(members, session, n, s.removed)
-	s.ok(err)
-	h.started = started
-	metadata, err := resolveSession(s.tx, s.view, n.GetSession())
-	s.ok(err)
-	for i, key := range s.keys {
-		h.values[i] = metadata[key]
-	}
-	for key, value := range metadata {
-		h.terms = append(h.terms, metadataTerms(key, value)...)
-	}
-	h.terms = append(h.terms, s.unlistedTerms(n, metadata)...)
-	slices.Sort(h.terms)
-	return h
-}
-
-// setHeader files the stored hours of a session under another header.
-func (s *step) setHeader(session graph.Position, h *header) {
-	old, value := s.header(session), h.encode()
-	if bytes.Equal(old.encode(), value) {
-		return
-	}
-	s.put(kindSession, sessionKey(session), value)
-	s.unranked.mark(session)
-	s.headers[session] = h
-	s.countTerms(graph.Place{Time: old.started, Position: session}, -1, old.terms...)
-	s.countTerms(graph.Place{Time: h.started, Position: session}, 1, h.terms...)
-	var none, t totals
-	s.ok(s.tx.Scan(derived.Range{Kind: kindSessionHour, Prefix: sessionKey(session)}, func(key, value []byte) (bool, error) {
-		err := t.decode(value)
-		s.spread(old, key, &t, &none)
-		s.spread(h, key, &none, &t)
-		return true, err
-	}))
 }
 
 // applyMember applies an update or a removal.

@@ -1,10 +1,10 @@
 package usage
 
+// This file groups the errors that differ only in ids and numbers.
+
 import (
 	"cmp"
-	"maps"
 	"regexp"
-	"slices"
 	"strings"
 	"unicode"
 
@@ -29,28 +29,6 @@ var (
 
 // errorGroup returns an error on one line, with * for each id and number. The name of a group is in that group.
 func errorGroup(message string) string { return errorGroupKeeping(message, nil) }
-
-// typicalError returns the commonest form of some errors of one group. It has the ids and numbers that more than half
-// of them share, such as a status code.
-func typicalError(messages []string) (typical string) {
-	counts := map[string]int{}
-	for _, message := range messages {
-		words := errorWord.FindAllString(truncate.Runes(message, maxErrorRunes), -1)
-		for _, word := range slices.Compact(slices.Sorted(slices.Values(words))) {
-			counts[word]++
-		}
-	}
-	maps.DeleteFunc(counts, func(_ string, n int) bool { return n < 2 || 2*n <= len(messages) })
-	forms := map[string]int{}
-	for _, message := range messages {
-		form := errorGroupKeeping(message, counts)
-		forms[form]++
-		if forms[form] > forms[typical] {
-			typical = form
-		}
-	}
-	return typical
-}
 
 // errorGroupKeeping is errorGroup, but keeps the words that have a count.
 func errorGroupKeeping(message string, kept map[string]int) string {

@@ -1,5 +1,7 @@
 package usage
 
+// This file defines the counters and histograms that rows hold. Both can be subtracted.
+
 import (
 	"encoding/binary"
 	"math"

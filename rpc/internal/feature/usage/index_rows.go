@@ -1,7 +1,8 @@
 // Package usage keeps the rollups behind UsageService as derived data, and answers its queries.
 //
 // Its rows are a function of the current graph. They hold agents and templates only by position, and only the ranks of
-// sessions depend on prices, so a price edit or a rename needs no rebuild. DESIGN.md has the layout.
+// sessions depend on prices, so a price edit or a rename needs no rebuild. DESIGN.md has the layout, and
+// says which files have what.
 package usage
 
 import (
@@ -363,3 +364,6 @@ func (d *decoder) histogram(h histogram) histogram {
 	}
 	return h
 }
+
+// A name is the name of an agent, or the name and version of a template.
+type name struct{ name, version string }

@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/remnants"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/changes"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
 
 // maxFactors bounds the memory of one trace.
@@ -293,4 +295,26 @@ func sourcesIn(inputs []byte) (sources []string, err error) {
 		}
 	}
 	return sources, err
+}
+
+// typicalError returns the commonest form of some errors of one group. It has the ids and numbers that more than half
+// of them share, such as a status code.
+func typicalError(messages []string) (typical string) {
+	counts := map[string]int{}
+	for _, message := range messages {
+		words := errorWord.FindAllString(truncate.Runes(message, maxErrorRunes), -1)
+		for _, word := range slices.Compact(slices.Sorted(slices.Values(words))) {
+			counts[word]++
+		}
+	}
+	maps.DeleteFunc(counts, func(_ string, n int) bool { return n < 2 || 2*n <= len(messages) })
+	forms := map[string]int{}
+	for _, message := range messages {
+		form := errorGroupKeeping(message, counts)
+		forms[form]++
+		if forms[form] > forms[typical] {
+			typical = form
+		}
+	}
+	return typical
 }

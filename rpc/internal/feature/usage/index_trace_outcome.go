@@ -4,10 +4,8 @@ package usage
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/derived"
 )
@@ -57,13 +55,6 @@ func (t *traceRow) outcome() string {
 		return stored.Failed
 	}
 	return cmp.Or(t.interruption.outcome, stored.Succeeded)
-}
-
-func checkOutcome(outcome string) error {
-	if outcome == stored.Succeeded || outcome == stored.Failed || slices.Contains(interruptions, outcome) {
-		return nil
-	}
-	return graph.Invalidf("outcome", "%.64q is unknown; use succeeded, failed, paused or abandoned", outcome)
 }
 
 // dropPassedInterruption forgets the last interruption of a trace that went on: a call started after it, or it is a call
