@@ -23,7 +23,7 @@ const (
 	maxTTLSeconds        = 100 * 365 * 24 * 3600
 	// maxRecalled bounds the memory_ids of a call, and the recalled passages of a message.
 	maxRecalled = 100
-	// MaxForgottenKeys bounds the lookup keys of a deleted memory's tombstone.
+	// MaxForgottenKeys bounds the lookup keys of a deleted memory's marker.
 	MaxForgottenKeys = 1024
 )
 
@@ -55,7 +55,7 @@ func MemoryValueKey(m *pb.Memory) []byte {
 // that node or session or that supersede it, the responses that recalled it, and the messages that hold it.
 func ReferenceKey(id string) []byte { return plainKey("reference", nil, id) }
 
-// memoryKeys returns the lookup keys of a recording that is a memory or a memory's tombstone, refers to memories, or
+// memoryKeys returns the lookup keys of a recording that is a memory or a memory's marker, refers to memories, or
 // has an origin.
 func memoryKeys(r *pb.Recording) (keys [][]byte) {
 	ids := r.GetCall().GetMemoryIds()

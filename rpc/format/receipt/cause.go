@@ -21,12 +21,12 @@ const (
 )
 
 // IsQuote reports whether only the search for quotes finds the record.
-func (r KeptRecord) IsQuote() bool { return r.cause() == Quote }
+func (r ListedRecord) IsQuote() bool { return r.cause() == Quote }
 
 // IsUnread reports whether the record is a session whose archive an erasure waits for.
-func (r KeptRecord) IsUnread() bool { return r.cause() == Unread }
+func (r ListedRecord) IsUnread() bool { return r.cause() == Unread }
 
-func (r KeptRecord) cause() Cause {
+func (r ListedRecord) cause() Cause {
 	switch {
 	case r.Cause != "":
 		return r.Cause

@@ -27,14 +27,14 @@ type Sharing struct {
 	// SystemPrompts has the ids of the imported system prompts that it erased, because no other session used them.
 	SystemPrompts []string `json:"system_prompts,omitempty"`
 	// ToReview lists the first of the records that stay although they may hold the subject's words. ToReviewCount counts all.
-	ToReview      []KeptRecord `json:"to_review,omitempty"`
-	ToReviewCount int64        `json:"to_review_count,omitempty"`
+	ToReview      []ListedRecord `json:"to_review,omitempty"`
+	ToReviewCount int64          `json:"to_review_count,omitempty"`
 	// NearMisses lists the first of the records that stay although they have the subject's value in another place, such as
 	// a namespace, or are templates that may be the subject's. NearMissCount counts all.
-	NearMisses    []KeptRecord `json:"near_misses,omitempty"`
-	NearMissCount int64        `json:"near_miss_count,omitempty"`
+	NearMisses    []ListedRecord `json:"near_misses,omitempty"`
+	NearMissCount int64          `json:"near_miss_count,omitempty"`
 	// Gaps lists what the erasure could not examine, and an operator has to accept. It is stored from feature level 9 on.
-	Gaps []KeptRecord `json:"gaps,omitempty"`
+	Gaps []ListedRecord `json:"gaps,omitempty"`
 	// Undecided counts the gaps, and the records of both lists that an operator has to decide. The erasure is incomplete
 	// until a later one finishes it.
 	Undecided int64 `json:"undecided,omitempty"`
@@ -91,13 +91,13 @@ const (
 func IsGapID(id string) bool { return id == unmatchedID || id == searchSkippedID }
 
 // SkippedSearch returns the gap of an erasure with [Sharing.SearchSkipped].
-func SkippedSearch() KeptRecord {
-	return KeptRecord{ID: searchSkippedID, Kind: GapKind, Reason: "the search for quotes was skipped, because it kept ending the leader: " +
+func SkippedSearch() ListedRecord {
+	return ListedRecord{ID: searchSkippedID, Kind: GapKind, Reason: "the search for quotes was skipped, because it kept ending the leader: " +
 		"records that quote the subject may remain unlisted"}
 }
 
-// A KeptRecord is a record that an erasure left.
-type KeptRecord struct {
+// A ListedRecord is a record that an erasure left.
+type ListedRecord struct {
 	ID     string `json:"id"`
 	Kind   string `json:"kind"`
 	Reason string `json:"reason"`
@@ -132,8 +132,8 @@ func NewUnmatched(key string, sessions int64) *Unmatched {
 }
 
 // Gap returns the gap that the unmatched records are.
-func (u *Unmatched) Gap() KeptRecord {
-	return KeptRecord{ID: unmatchedID, Kind: GapKind, Reason: u.Warning}
+func (u *Unmatched) Gap() ListedRecord {
+	return ListedRecord{ID: unmatchedID, Kind: GapKind, Reason: u.Warning}
 }
 
 // UnsearchedWarning says in a sentence what [Sharing.Unsearched] means.

@@ -162,7 +162,7 @@ func TestAnErasureAtLevel8StoresNoFieldOfLevel9(t *testing.T) {
 	f.wantState(first.Erasure, "done", 0)
 }
 
-func TestTheErasureOfASessionKeepsTheTombstoneForItsCopies(t *testing.T) {
+func TestTheErasureOfASessionKeepsTheMarkerForItsCopies(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
 	said := f.converseAs("ada", "first", statement)
@@ -177,7 +177,7 @@ func TestTheErasureOfASessionKeepsTheTombstoneForItsCopies(t *testing.T) {
 	}
 }
 
-func TestADecisionKeepsTheTombstoneOfAUserWhoHasASessionLeft(t *testing.T) {
+func TestADecisionKeepsTheMarkerOfAUserWhoHasASessionLeft(t *testing.T) {
 	t.Parallel()
 	for user, want := range map[string]int{"bob": 1, "Ada": 0} { // the second is a near miss, whose sessions are all erased
 		f := startForgetful(t)
@@ -192,7 +192,7 @@ func TestADecisionKeepsTheTombstoneOfAUserWhoHasASessionLeft(t *testing.T) {
 		f.wantInGraph("Coimbra", 0)
 		f.wantMentions(user, "sertraline", false)
 		if got := len(f.nodesOf(stored.ForgottenType)); got != want {
-			t.Errorf("%s has %d tombstones, want %d", user, got, want)
+			t.Errorf("%s has %d markers, want %d", user, got, want)
 		}
 		if want > 0 {
 			f.eraseNow(eraseUser(user))

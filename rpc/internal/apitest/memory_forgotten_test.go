@@ -67,8 +67,8 @@ func TestADeletedMemoryIsNotRecalledAsATurn(t *testing.T) {
 	}
 	r.converseAs("bob", "bob", statement, "Go on.")
 	r.wantMentions("bob", "sertraline", true)
-	if tombstones := r.nodesOf(stored.ForgottenType); len(tombstones) != 3 || strings.Contains(fmt.Sprint(tombstones), "sertraline") {
-		t.Errorf("the tombstones are %v", tombstones)
+	if markers := r.nodesOf(stored.ForgottenType); len(markers) != 3 || strings.Contains(fmt.Sprint(markers), "sertraline") {
+		t.Errorf("the markers are %v", markers)
 	}
 	r.checkState()
 }
@@ -88,7 +88,7 @@ func TestAMemoryIsForgottenWhileItsSourceIsArchived(t *testing.T) {
 }
 
 //test:norace
-func TestAFullBatchOfDeletionsLeavesItsTombstones(t *testing.T) {
+func TestAFullBatchOfDeletionsLeavesItsMarkers(t *testing.T) {
 	t.Parallel()
 	r := start(t)
 	source := r.converseAs("ada", "first", statement).PromptId
@@ -144,7 +144,7 @@ func TestDeletionsThatCannotSearchEveryTurnAreRefusedTogether(t *testing.T) {
 	r.wantMentions("bob", "sertraline", false)
 }
 
-func TestAnErasureRemovesATombstoneThatOutlivedItsSession(t *testing.T) {
+func TestAnErasureRemovesAMarkerThatOutlivedItsSession(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
 	f.usePlugins(maskingHost(t))

@@ -178,8 +178,8 @@ func TestALateMarkReachesASessionThatCannotBeChanged(t *testing.T) {
 		if text := recalled(); text != "" {
 			t.Errorf("%s: after the mark, a recall has %q", name, text)
 		}
-		if tombstones := a.nodesOf(stored.ForgottenType); len(tombstones) != 1 {
-			t.Errorf("%s: got %d tombstones, want 1", name, len(tombstones))
+		if markers := a.nodesOf(stored.ForgottenType); len(markers) != 1 {
+			t.Errorf("%s: got %d markers, want 1", name, len(markers))
 		}
 		a.checkState()
 	}

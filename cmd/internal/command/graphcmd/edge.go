@@ -36,7 +36,7 @@ func edgeRows(edges []*pb.Edge) string {
 	return render.Table(heading, rows)
 }
 
-func edgeFacts(e *pb.Edge) string {
+func edgeDetails(e *pb.Edge) string {
 	return render.Fields("id", e.GetId(), "type", render.EdgeTypeName(e.GetType()), "from", e.GetFromNodeId(), "to", e.GetToNodeId(),
 		"created", render.Timestamp(e.GetCreatedAt()), "written by", e.GetWrittenBy(),
 		"properties", render.KeyValues(e.GetProperties()))
@@ -69,7 +69,7 @@ func newEdgeCreateCommand(p *cli.Program) *cobra.Command {
 			if err := c.ResolveNodeIDs(ctx, &e.FromNodeId, &e.ToNodeId); err != nil {
 				return err
 			}
-			return cli.ShowReply(ctx, c, c.Graph.CreateEdge, &pb.CreateEdgeRequest{Edge: e}, edgeFacts)
+			return cli.ShowReply(ctx, c, c.Graph.CreateEdge, &pb.CreateEdgeRequest{Edge: e}, edgeDetails)
 		},
 	})
 }

@@ -21,7 +21,7 @@ func newTemplateCommand(p *cli.Program) *cobra.Command {
 		newTemplateCreateCommand(p), newTemplateListCommand(p), newTemplateGetCommand(p), newTemplateInstantiateCommand(p))
 }
 
-func templateFacts(t *pb.TemplateNode) string {
+func templateDetails(t *pb.TemplateNode) string {
 	return render.Fields(append([]string{"id", t.GetId(), "created", render.Timestamp(t.GetCreatedAt())}, render.TemplatePairs(t)...)...)
 }
 
@@ -65,7 +65,7 @@ func newTemplateCreateCommand(p *cli.Program) *cobra.Command {
 			if parent != "" {
 				t.Metadata = map[string]string{"parent_id": parent}
 			}
-			return cli.ShowReply(ctx, c, c.Graph.CreateTemplate, &pb.CreateTemplateRequest{Template: t}, templateFacts)
+			return cli.ShowReply(ctx, c, c.Graph.CreateTemplate, &pb.CreateTemplateRequest{Template: t}, templateDetails)
 		},
 	})
 }
@@ -97,7 +97,7 @@ func newTemplateGetCommand(p *cli.Program) *cobra.Command {
 			if n.GetTemplate() == nil {
 				return cli.Usagef("%s is a %s, not a template; see it with: memory-graph node get %s", args[0], render.NodeTypeName(n.GetType()), args[0])
 			}
-			return c.Out.Show(n.GetTemplate(), func() string { return templateFacts(n.GetTemplate()) })
+			return c.Out.Show(n.GetTemplate(), func() string { return templateDetails(n.GetTemplate()) })
 		},
 	})
 }

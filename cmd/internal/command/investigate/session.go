@@ -17,7 +17,7 @@ func newSessionCommand(p *cli.Program) *cobra.Command {
 		newSessionTotalsCommand(p), newSessionCloseCommand(p), newSessionDeleteCommand(p))
 }
 
-func sessionFacts(s *pb.Session) string {
+func sessionDetails(s *pb.Session) string {
 	return render.Fields(
 		"id", s.GetId(),
 		"state", render.SessionState(s),
@@ -39,7 +39,7 @@ func newSessionCreateCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return cli.ShowReply(ctx, c, c.Graph.CreateSession, &pb.CreateSessionRequest{Metadata: m}, sessionFacts)
+			return cli.ShowReply(ctx, c, c.Graph.CreateSession, &pb.CreateSessionRequest{Metadata: m}, sessionDetails)
 		},
 	})
 }
@@ -55,7 +55,7 @@ func newSessionGetCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return c.Out.Show(s, func() string { return sessionFacts(s) })
+			return c.Out.Show(s, func() string { return sessionDetails(s) })
 		},
 	})
 }
@@ -77,7 +77,7 @@ func newSessionCloseCommand(p *cli.Program) *cobra.Command {
 		Use: "close ID", Short: "Close a session, so that it accepts no more prompts", Args: cobra.ExactArgs(1), Kind: cli.Write,
 		Example: "  memory-graph session close 0196fd1e-8c2f-7a3b-9c55-0d2f4b1c7e11",
 		Run: func(ctx context.Context, c *cli.Call, args []string) error {
-			return cli.ShowReply(ctx, c, c.Graph.CloseSession, &pb.CloseSessionRequest{SessionId: args[0]}, sessionFacts)
+			return cli.ShowReply(ctx, c, c.Graph.CloseSession, &pb.CloseSessionRequest{SessionId: args[0]}, sessionDetails)
 		},
 	})
 }

@@ -147,9 +147,9 @@ func arrivalColumn() []tableColumn {
 // #nosec G101 -- names of columns
 const tokenFields = "prompt_tokens completion_tokens total_tokens cached_tokens cache_creation_tokens reasoning_tokens"
 
-func callColumns() (facts, texts []tableColumn) {
+func callColumns() (fields, texts []tableColumn) {
 	item := &pb.CallSummary{}
-	facts = slices.Concat(
+	fields = slices.Concat(
 		apiColumns(item, "", "response_id call_id"),
 		traceIDColumn(),
 		apiColumns(item, "", "span_id kind model start_time end_time latency_ms time_to_first_token_ms"),
@@ -157,12 +157,12 @@ func callColumns() (facts, texts []tableColumn) {
 		apiColumns(item, "", "environment release tags cache_cause lost_tokens lost_cost"),
 		computed("call_metadata", tablefile.String, func(r *tableRow) any { return r.metadataJSON(r.item.(*pb.CallSummary).CallMetadata) }),
 	)
-	return facts, slices.Concat(exchangeColumns("input", "output"), apiColumns(item, "", "error"))
+	return fields, slices.Concat(exchangeColumns("input", "output"), apiColumns(item, "", "error"))
 }
 
-func traceColumns() (facts, texts []tableColumn) {
+func traceColumns() (fields, texts []tableColumn) {
 	item := &pb.TraceSummary{}
-	facts = slices.Concat(
+	fields = slices.Concat(
 		apiColumns(item, "", "trace_id name start_time"),
 		computed("duration_ms", tablefile.Integer, func(r *tableRow) any {
 			if t := r.item.(*pb.TraceSummary); !t.DurationUnknown {
@@ -173,12 +173,12 @@ func traceColumns() (facts, texts []tableColumn) {
 		apiColumns(item, "", "failed incomplete environment release tags"),
 		apiColumns(item, "usage", "calls failed_calls tool_calls tool_failures "+tokenFields+" cost currency unpriced_calls"),
 	)
-	return facts, slices.Concat(exchangeColumns("question", "answer"), apiColumns(item, "", "error"))
+	return fields, slices.Concat(exchangeColumns("question", "answer"), apiColumns(item, "", "error"))
 }
 
-func spanColumns() (facts, texts []tableColumn) {
+func spanColumns() (fields, texts []tableColumn) {
 	item := &pb.Span{}
-	facts = slices.Concat(
+	fields = slices.Concat(
 		apiColumns(item, "", "trace_id span_id parent_span_id response_id name kind model start_time end_time"),
 		computed("duration_ms", tablefile.Integer, func(r *tableRow) any {
 			if s := r.item.(*pb.Span); render.HasDuration(s) {
@@ -191,19 +191,19 @@ func spanColumns() (facts, texts []tableColumn) {
 		apiColumns(item, "", "cost"),
 		apiColumns(item, "labels", "environment release tags"),
 	)
-	return facts, slices.Concat(
+	return fields, slices.Concat(
 		exchangeColumns("input", "output"),
 		apiColumns(item, "", "error"),
 		computed("attributes", tablefile.String, func(r *tableRow) any { return render.CompactJSON(r.item.(*pb.Span).Attributes.AsMap()) }),
 	)
 }
 
-func scoreColumns() (facts, texts []tableColumn) {
+func scoreColumns() (fields, texts []tableColumn) {
 	item := &pb.Score{}
 	column := func(name string, t tablefile.Type, value func(*pb.Score) any) []tableColumn {
 		return computed(name, t, func(r *tableRow) any { return value(r.item.(*pb.Score)) })
 	}
-	facts = slices.Concat(
+	fields = slices.Concat(
 		apiColumns(item, "", "id name data_type"),
 		column("value", tablefile.Float, scoreNumber),
 		column("label", tablefile.String, func(s *pb.Score) any {
@@ -216,7 +216,7 @@ func scoreColumns() (facts, texts []tableColumn) {
 		traceIDColumn(),
 		apiColumns(item, "", "span_id run_id environment config_id queue_id"),
 	)
-	return facts, slices.Concat(
+	return fields, slices.Concat(
 		column("text", tablefile.String, func(s *pb.Score) any { return s.Value.GetStringValue() }),
 		apiColumns(item, "", "comment"),
 		column("metadata", tablefile.String, func(s *pb.Score) any {

@@ -122,10 +122,10 @@ func ExportList(ctx context.Context, c *cli.Call, list proto.Message, ending str
 
 // Write writes the table.
 func (e *TableExport) Write(ctx context.Context, w io.Writer) error {
-	facts, texts := map[string]func() (facts, texts []tableColumn){
+	fields, texts := map[string]func() (fields, texts []tableColumn){
 		"calls": callColumns, "traces": traceColumns, "spans": spanColumns, "scores": scoreColumns,
 	}[e.Table]()
-	e.columns = slices.Concat(facts, sessionColumns())
+	e.columns = slices.Concat(fields, sessionColumns())
 	if e.withText {
 		e.columns = append(e.columns, texts...)
 	}

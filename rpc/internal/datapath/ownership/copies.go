@@ -29,13 +29,13 @@ func (f *finder) addCopies() {
 			continue
 		}
 		s.hasNewCopies = false
-		found := Finding{SessionID: id, Action: Erase, Reason: "belongs to a call of the subject", SourceID: s.result.ID, Mixed: s.result.Mixed}
+		found := Finding{SessionID: id, Action: Erase, Reason: "belongs to a call of the subject", SourceID: s.result.ID, Shared: s.result.Shared}
 		if s.result.ID != "" {
 			found.Reason = "an experiment made it from a dataset item of the subject"
 		}
 		if f.hasOnlyCopies(s) && !f.keepsPartOf(s) {
 			f.addDerivedSession(s, found.Reason, found.SourceID)
-			f.ByID[id].Mixed = found.Mixed
+			f.ByID[id].Shared = found.Shared
 			continue
 		}
 		if stored.IsEvicted(s.archive) {

@@ -1,5 +1,5 @@
 // Package ownership determines who owns a record. Export, erasure, erasure preview and erasure replay on a backup all
-// call [Find]. The markers that it returns are used to reject late writes.
+// call [Find]. The marks that it returns are used to reject late writes.
 //
 // It reads one snapshot and changes nothing, so the answer does not depend on the order of writes. It knows nothing of
 // receipts or the log. See DESIGN.md.
@@ -109,8 +109,8 @@ type Finding struct {
 	Action Action
 	// Reason says why, and SourceID names the record through which it was found.
 	Reason, SourceID string
-	// Mixed is true if the record holds the words of others too.
-	Mixed bool
+	// Shared is true if the record holds the words of others too.
+	Shared bool
 	// OtherUser is true for a near miss that names another user.
 	OtherUser bool
 	// SessionID is the session of a member, and MoveTo the session in which a span stays.
@@ -120,7 +120,7 @@ type Finding struct {
 }
 
 // Exported reports whether the subject's export has the record. f may be nil.
-func (f *Finding) Exported() bool { return f != nil && f.Action == Erase && !f.Mixed }
+func (f *Finding) Exported() bool { return f != nil && f.Action == Erase && !f.Shared }
 
 // Kind returns the node type in lower case.
 func (f *Finding) Kind() string {
@@ -203,7 +203,7 @@ type finder struct {
 	reducedTraces map[string]bool
 	// threads has the sessions by the digest of their key. It is nil until a scan needs one.
 	threads map[string][]string
-	// sessionsOfUser has the ids of all sessions by the digest of a user. It is nil until a tombstone needs it.
+	// sessionsOfUser has the ids of all sessions by the digest of a user. It is nil until keepsMarker needs it.
 	sessionsOfUser map[string][]string
 	// nodeMarks and turnMarks are the less important LateMarks.
 	nodeMarks, turnMarks [][]byte

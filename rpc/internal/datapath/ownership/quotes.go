@@ -309,7 +309,7 @@ func (q *quoteFinder) list() {
 		case q.ByID[found.sessionID] != nil:
 		case found.sessionID == "":
 			isTenants := stored.KindOf(found.kind).Subjects == stored.NoSubjects
-			q.add(Finding{ID: found.id, Type: found.kind, Action: Review, Reason: QuoteReason, Mixed: isTenants})
+			q.add(Finding{ID: found.id, Type: found.kind, Action: Review, Reason: QuoteReason, Shared: isTenants})
 		default:
 			insert(bySession, found.sessionID, found.id)
 			listsTraces[found.sessionID] = listsTraces[found.sessionID] || !found.hasUser || found.isWhole

@@ -62,27 +62,27 @@ func (f *finder) decide(n stored.Node) {
 		isErasedRecord := f.erases(id) && f.ByID[id].Type != stored.SessionType
 		return isErasedRecord || existed && f.Marks[string(RecordMark(id))]
 	})
-	isTombstoneOfErased := n.Type == stored.ForgottenType && (source >= 0 || f.isDerived(n, o))
+	isMarkerOfErased := n.Type == stored.ForgottenType && (source >= 0 || f.isDerived(n, o))
 	switch {
 	case existed && (f.Marks[string(RecordMark(n.Id))] || f.isNamed(o.Metadata, f.originals(n.Node)...)):
 		found.Reason = "names the subject"
-	case isTombstoneOfErased && f.sparesTombstone(n.Node):
+	case isMarkerOfErased && f.keepsMarker(n.Node):
 		return
 	case source >= 0 && !stored.IsStoreItem(n.Node):
 		found.Reason = "derives from a record of the subject"
 		found.SourceID = o.SourceIds[source]
-		found.Mixed = f.ByID[found.SourceID] != nil && f.ByID[found.SourceID].Mixed
+		found.Shared = f.ByID[found.SourceID] != nil && f.ByID[found.SourceID].Shared
 	case source < 0 && !f.isDerived(n, o) || f.isOfOthersSpan(n.Node, o):
 		return
 	case stored.IsStoreItem(n.Node) && (f.Shared[n.Id] || f.isShared(n.Node)):
 		found.Reason = "a run of the subject wrote this store item, but others wrote or read it too"
-		found.Mixed = true
+		found.Shared = true
 		if !f.IncludeShared {
 			found.Action = Review
 		}
 	default:
 		found.Reason = "derives from a session, trace or call of the subject"
-		found.Mixed = slices.ContainsFunc(o.SessionIds, f.hasOtherUser) && !f.findingOfSpan(n.Node, o).Exported()
+		found.Shared = slices.ContainsFunc(o.SessionIds, f.hasOtherUser) && !f.findingOfSpan(n.Node, o).Exported()
 		if i := slices.IndexFunc(o.SessionIds, f.erases); i >= 0 {
 			found.SourceID = o.SessionIds[i]
 		}
@@ -93,9 +93,9 @@ func (f *finder) decide(n stored.Node) {
 	}
 }
 
-// sparesTombstone reports whether a tombstone stays although its source is erased. It does if its user has other chats, and
-// the erasure is not hers as a whole. Without it, what she has withdrawn would return from the copies in those chats.
-func (f *finder) sparesTombstone(n *pb.Node) bool {
+// keepsMarker reports whether the marker of a deleted memory stays although its source is erased. It does if its user has other
+// chats, and the erasure is not hers as a whole. Without it, what she has withdrawn would return from the copies in those chats.
+func (f *finder) keepsMarker(n *pb.Node) bool {
 	isOfSessions := f.IsIn == nil
 	return (f.IsDecision || isOfSessions) && f.hasRemainingSession(n)
 }

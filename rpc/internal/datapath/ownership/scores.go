@@ -93,7 +93,7 @@ func (f scoreFinder) decideScore(n stored.Node) {
 	case judged != "" && f.Marks[string(recorded.CallMark(judged))]:
 		found.Action = Erase
 		found.Reason = "scores a call of the subject"
-		found.Mixed = isOfConversation(score)
+		found.Shared = isOfConversation(score)
 	case isOfConversation(score):
 		found.Reason = "scores a conversation that has lost a call of the subject"
 	case isOfWholeTrace && f.node(judged).Node == nil:

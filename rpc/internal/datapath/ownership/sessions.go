@@ -31,8 +31,8 @@ type session struct {
 	hasNewCopies bool
 	// hasSeveralUsers is true if it names the subject and another user.
 	hasSeveralUsers bool
-	// hasTombstone is true if the tombstone of an erased result names one of its calls.
-	hasTombstone bool
+	// hasRemnant is true if the remnant of an erased result names one of its calls.
+	hasRemnant bool
 }
 
 func (f *finder) session(id string) *session {
@@ -125,7 +125,7 @@ func earlier(known, t time.Time) time.Time {
 }
 
 func (f *finder) addSession(s *session, reason, sourceID string) {
-	f.add(Finding{ID: s.id, Type: stored.SessionType, Action: Erase, Reason: reason, SourceID: sourceID, Mixed: s.holdsSharedSpans()})
+	f.add(Finding{ID: s.id, Type: stored.SessionType, Action: Erase, Reason: reason, SourceID: sourceID, Shared: s.holdsSharedSpans()})
 	f.nodeMarks = append(f.nodeMarks, recorded.NodeMark(s.id))
 	f.nodeMarks = append(f.nodeMarks, recorded.ConversationMarks(f.st.Digester(), s.metadata)...)
 	if s.metadata[recorded.ImportFormatMetadata] != "" {
@@ -170,7 +170,7 @@ func (f *finder) review(s *session, reason string) {
 
 // reviewShared is review for a session that is known to hold the words of others.
 func (f *finder) reviewShared(s *session, reason string) {
-	f.add(Finding{ID: s.id, Type: stored.SessionType, Action: Review, Reason: reason, Mixed: true})
+	f.add(Finding{ID: s.id, Type: stored.SessionType, Action: Review, Reason: reason, Shared: true})
 }
 
 // addMember records a finding about a member of a session that may stay.

@@ -39,21 +39,21 @@ func (f taskFinder) noteResult(n stored.Node) {
 }
 
 // noteReplacedCalls notes the sessions of the calls that a result named before it was replaced. Release 0.3.0 left no
-// tombstone with their ids.
-func (f taskFinder) noteReplacedCalls(o *pb.Origin, isTombstone bool) {
+// remnant with their ids.
+func (f taskFinder) noteReplacedCalls(o *pb.Origin, isRemnant bool) {
 	current := f.membersOfCalls(o.CallIds)
 	for _, id := range o.SessionIds {
 		if !slices.ContainsFunc(current, func(m recorded.Member) bool { return m.SessionID == id }) {
 			f.replaced = append(f.replaced, f.session(id))
-		} else if isTombstone {
-			f.session(id).hasTombstone = true
+		} else if isRemnant {
+			f.session(id).hasRemnant = true
 		}
 	}
 }
 
 func (f taskFinder) reviewReplacedCalls() {
 	for _, s := range f.replaced {
-		if s.GetSession() != nil && f.ByID[s.id] == nil && !s.hasTombstone {
+		if s.GetSession() != nil && f.ByID[s.id] == nil && !s.hasRemnant {
 			f.review(s, "holds an experiment on an item of the subject, whose result was replaced")
 		}
 	}
@@ -99,7 +99,7 @@ func (f taskFinder) searchTasks() {
 
 // addResult notes a result whose task the session holds. Among several, it prefers a result with the words of others.
 func (s *session) addResult(result *Finding) {
-	if result != nil && !s.result.Mixed {
+	if result != nil && !s.result.Shared {
 		s.result = *result
 	}
 }

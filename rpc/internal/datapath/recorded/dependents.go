@@ -24,7 +24,7 @@ type dependents struct {
 	keys [][]byte
 }
 
-// DependentKeys returns the tombstone keys of the answers in other sessions that depend on a session or its facts, and of
+// DependentKeys returns the marker keys of the answers in other sessions that depend on a session or its facts, and of
 // the sessions of those answers.
 func DependentKeys(v graph.View, digester subject.Digester, sessionID string) ([][]byte, error) {
 	d := &dependents{Copies: NewCopies(v, digester), queued: map[string]bool{}, from: map[string]graph.Position{sessionID: 0}}

@@ -24,9 +24,9 @@ func AddKey(n *pb.Node, key []byte) {
 	}
 }
 
-// ForgottenKey is the key of the tombstones that withhold a turn, or all turns of a session, from models.
+// ForgottenKey is the key of the markers that withhold a turn, or all turns of a session, from models.
 func ForgottenKey(id string) []byte { return PlainKey("forgotten node", id) }
 
-// ExposedKey is the key of the tombstones that mark a session which stated or was given a text that is now withheld.
+// ExposedKey is the key of the markers that mark a session which stated or was given a text that is now withheld.
 // Its later answers may repeat that text from their history.
 func ExposedKey(sessionID string) []byte { return PlainKey("exposed session", sessionID) }

@@ -26,7 +26,7 @@ func IsPrivateChat(v graph.View, id string, session *pb.Session) (bool, error) {
 	return false, nil
 }
 
-// PrivateKey is the key of the tombstone that marks a session which could not be changed when its mark arrived.
+// PrivateKey is the key of the marker that marks a session which could not be changed when its mark arrived.
 func PrivateKey(sessionID string) []byte { return PlainKey("private", sessionID) }
 
 // IsPrivate reports whether a session, which may be nil, has the mark in its own metadata.

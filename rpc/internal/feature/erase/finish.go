@@ -125,7 +125,7 @@ func (p *erasurePlan) addVerdicts(st *txn.Snapshot, isDryRun bool) error {
 		v := &p.verdicts[i]
 		switch {
 		case v.action == undecided && isGap(v.UndecidedRecord):
-			p.draft.Gaps = append(p.draft.Gaps, receipt.KeptRecord{ID: v.Id, Kind: v.Kind, Reason: v.Reason})
+			p.draft.Gaps = append(p.draft.Gaps, receipt.ListedRecord{ID: v.Id, Kind: v.Kind, Reason: v.Reason})
 		case v.action != ownership.Erase:
 			p.draft.KeptCount++
 			if len(p.draft.Kept) < maxDecided {

@@ -88,9 +88,9 @@ func (p *erasurePlan) addFailedReads(reads *archiveReads) {
 	if reads.outage == nil {
 		return
 	}
-	var unread []receipt.KeptRecord
+	var unread []receipt.ListedRecord
 	for _, id := range reads.unread {
-		unread = append(unread, p.withCause(receipt.KeptRecord{ID: id, Kind: "session", Reason: receipt.UnreadReason}, receipt.Unread))
+		unread = append(unread, p.withCause(receipt.ListedRecord{ID: id, Kind: "session", Reason: receipt.UnreadReason}, receipt.Unread))
 	}
 	p.draft.Resolved = false
 	p.draft.ToReview = append(unread, p.draft.ToReview...)
@@ -103,7 +103,7 @@ func (p *erasurePlan) resume(st *txn.Snapshot, before *logpb.Erasure, earlier er
 	added := (len(p.draft.MemoryDigests) - len(earlier.MemoryDigests)) / recorded.MarkBytes
 	p.Memories = max(p.Memories, before.Memories+int64(added))
 	listed := list{}
-	listed.addKept(p.toReview, false)
+	listed.addListed(p.toReview, false)
 	for _, r := range earlier.ToReview {
 		if !r.IsUnread() {
 			if p.findings.ByID[r.ID] == nil && listed[r.ID] == nil && !r.IsQuote() {

@@ -47,7 +47,7 @@ type erasurePlan struct {
 	// findings is the result of the last call of addOwned.
 	findings *ownership.Findings
 	// toReview and nearMisses have all that this pass has added to those lists of the draft, which are bounded.
-	toReview, nearMisses []receipt.KeptRecord
+	toReview, nearMisses []receipt.ListedRecord
 	// verdicts are those of an erasure that finishes another. deferred has the records that it has no room to erase.
 	verdicts []verdict
 	deferred list
@@ -79,7 +79,7 @@ func (p *erasurePlan) record() *logpb.Erasure {
 }
 
 // withCause returns an entry with its cause, if the cluster stores causes.
-func (p *erasurePlan) withCause(r receipt.KeptRecord, cause receipt.Cause) receipt.KeptRecord {
+func (p *erasurePlan) withCause(r receipt.ListedRecord, cause receipt.Cause) receipt.ListedRecord {
 	if p.level >= gapsLevel {
 		r.Cause = cause
 	}

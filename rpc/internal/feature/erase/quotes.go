@@ -85,7 +85,7 @@ func (p *erasurePlan) addQuotes() {
 	}
 	for _, f := range p.findings.Quotes() {
 		if !listed[f.ID] {
-			p.addToReview(p.withCause(keptRecordOf(f), receipt.Quote))
+			p.addToReview(p.withCause(listedRecordOf(f), receipt.Quote))
 		}
 	}
 	p.draft.Unsearched = max(p.draft.Unsearched, p.findings.Unsearched)

@@ -26,7 +26,7 @@ func (a *Service) markRemaining(ctx context.Context, confirmed map[string][]stri
 		}
 		err = txn.RunDraft(t, func(d *txn.Draft) {
 			planSideCallMarks(d, sessionID, confirmed[sessionID])
-			planCopyMarks(d, sessionID, confirmed[sessionID])
+			planCopyMarkers(d, sessionID, confirmed[sessionID])
 		})
 		isRefused := errors.Is(err, graph.Exhausted) || errors.Is(err, graph.Precondition)
 		if err != nil && !isRefused { // neither a quota nor a suspension may prevent an erasure
@@ -36,8 +36,8 @@ func (a *Service) markRemaining(ctx context.Context, confirmed map[string][]stri
 	return nil
 }
 
-// planCopyMarks plans tombstones for the resent copies of the erased answers.
-func planCopyMarks(d *txn.Draft, sessionID string, erasedIDs []string) {
+// planCopyMarkers plans markers for the resent copies of the erased answers.
+func planCopyMarkers(d *txn.Draft, sessionID string, erasedIDs []string) {
 	copies := recorded.NewCopies(d.View, d.Snap.Digester())
 	var keys [][]byte
 	for _, id := range erasedIDs {

@@ -89,7 +89,7 @@ func (p replayPlan) addOthers(st *txn.Snapshot) error {
 // addDecision adds a placeholder to a plan that has nothing to remove, if it finishes an erasure that this graph has
 // or that is among the planned ones. That erasure would otherwise stay incomplete.
 func (p replayPlan) addDecision(st *txn.Snapshot, planned []*logpb.Erasure) error {
-	if !p.isEmpty() || p.draft.Finishes == "" {
+	if !p.isEmpty() || !p.draft.IsDecision() {
 		return nil
 	}
 	known, err := st.Erasures()
@@ -187,6 +187,7 @@ func (p replayPlan) covers(s *pb.Session, created graph.Revision, digests string
 	return namesSubject(p.Erasure, &p.draft, s.Metadata, slices.Collect(subject.Each(digests)))
 }
 
+// replayedSubject also serves an erasure that the backup interrupted, whose draft does not show a replay yet.
 func replayedSubject(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 	s := subjectOf(e, draft)
 	s.InfersNoOwner = true

@@ -72,7 +72,7 @@ func subjectOf(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 		Until:         graph.Revision(e.BeganAt),
 		IncludeShared: draft.IncludeShared,
 		Shared:        map[string]bool{},
-		IsDecision:    draft.Finishes != "",
+		IsDecision:    draft.IsDecision(),
 		Confirmed:     draft.Confirmed,
 		Kept:          map[string]bool{},
 		IsIn: func(metadata map[string]string, digests []string) bool {
@@ -160,11 +160,11 @@ func (p *erasurePlan) addOwned(st *txn.Snapshot, s ownership.Subject) (err error
 func (p *erasurePlan) addFinding(st *txn.Snapshot, f *ownership.Finding) error {
 	switch {
 	case f.Action == ownership.Review:
-		p.addToReview(keptRecordOf(f))
+		p.addToReview(listedRecordOf(f))
 	case f.Type == stored.SessionType && len(p.Sessions) >= graph.MaxErasedSessions:
 		f.Action = ownership.Review
 		f.Reason += ", but the erasure has too many sessions"
-		p.addToReview(keptRecordOf(f))
+		p.addToReview(listedRecordOf(f))
 	case f.Type == stored.SessionType:
 		return p.add(st, f.Position)
 	case f.SessionID != "":
@@ -173,7 +173,7 @@ func (p *erasurePlan) addFinding(st *txn.Snapshot, f *ownership.Finding) error {
 	default:
 		p.addRevision(f.Created)
 		p.addMark(&p.draft.MemoryDigests, maxMemoryMarks, ownership.RecordMark(f.ID))
-		if p.isEmpty() { // a forgotten memory's mark is not counted, but must be erased
+		if p.isEmpty() { // a deleted memory's marker is not counted, but must be erased
 			p.addPlaceholder()
 		}
 	}
@@ -187,7 +187,7 @@ func isCounted(f *ownership.Finding) bool {
 }
 
 // keepListed lists again the earlier entries that the search cannot find: the quotes, and in a replay all that are undecided.
-func (p *erasurePlan) keepListed(earlier []receipt.KeptRecord) {
+func (p *erasurePlan) keepListed(earlier []receipt.ListedRecord) {
 	keepsAll := p.draft.Kind() == erasure.Replay && !p.draft.Decided
 	for _, r := range earlier {
 		session := p.findings.ByID[r.Session]
@@ -201,11 +201,11 @@ func (p *erasurePlan) keepListed(earlier []receipt.KeptRecord) {
 	}
 }
 
-func keptRecordOf(f *ownership.Finding) receipt.KeptRecord {
-	return receipt.KeptRecord{ID: f.ID, Kind: f.Kind(), Reason: f.Reason, Session: f.SessionID, Shared: f.Mixed, OtherUser: f.OtherUser}
+func listedRecordOf(f *ownership.Finding) receipt.ListedRecord {
+	return receipt.ListedRecord{ID: f.ID, Kind: f.Kind(), Reason: f.Reason, Session: f.SessionID, Shared: f.Shared, OtherUser: f.OtherUser}
 }
 
-func (p *erasurePlan) addToReview(r receipt.KeptRecord) {
+func (p *erasurePlan) addToReview(r receipt.ListedRecord) {
 	p.toReview = append(p.toReview, r)
 	p.draft.ToReviewCount++
 	if len(p.draft.ToReview) < maxToReview {
@@ -246,10 +246,10 @@ func (p *erasurePlan) addNearMisses(misses []ownership.Finding) {
 			continue
 		}
 		seen[f.ID] = true
-		p.nearMisses = append(p.nearMisses, keptRecordOf(&f))
+		p.nearMisses = append(p.nearMisses, listedRecordOf(&f))
 		p.draft.NearMissCount++
 		if len(p.draft.NearMisses) < maxToReview {
-			p.draft.NearMisses = append(p.draft.NearMisses, keptRecordOf(&f))
+			p.draft.NearMisses = append(p.draft.NearMisses, listedRecordOf(&f))
 		}
 	}
 	p.fitReceipt()

@@ -56,7 +56,7 @@ func (p *erasurePlan) addSystemPrompt(f ownership.Finding) {
 	p.addRevision(f.Created)
 	p.draft.SystemPrompts = append(p.draft.SystemPrompts, f.ID)
 	p.findings.All = append(p.findings.All, &f)
-	if i := slices.IndexFunc(p.draft.NearMisses, func(r receipt.KeptRecord) bool { return r.ID == f.ID }); i >= 0 {
+	if i := slices.IndexFunc(p.draft.NearMisses, func(r receipt.ListedRecord) bool { return r.ID == f.ID }); i >= 0 {
 		p.draft.NearMisses = slices.Delete(p.draft.NearMisses, i, i+1)
 		p.draft.NearMissCount--
 	}

@@ -47,8 +47,8 @@ func merged(known, added *pb.UndecidedRecord) *pb.UndecidedRecord {
 	return both
 }
 
-// addKept adds those entries of a receipt's list that need a decision.
-func (l list) addKept(records []receipt.KeptRecord, areNearMisses bool) {
+// addListed adds those entries of a receipt's list that need a decision.
+func (l list) addListed(records []receipt.ListedRecord, areNearMisses bool) {
 	for _, r := range records {
 		if !r.IsUnread() && !r.OtherUser {
 			l.add(&pb.UndecidedRecord{Id: r.ID, SessionId: r.Session, Kind: r.Kind, Reason: r.Reason, NearMiss: areNearMisses, Shared: r.Shared})
@@ -57,9 +57,9 @@ func (l list) addKept(records []receipt.KeptRecord, areNearMisses bool) {
 }
 
 func (l list) addDraft(d erasure.Draft) {
-	l.addKept(d.ToReview, false)
-	l.addKept(d.NearMisses, true)
-	l.addKept(d.Gaps, false)
+	l.addListed(d.ToReview, false)
+	l.addListed(d.NearMisses, true)
+	l.addListed(d.Gaps, false)
 }
 
 func (l list) sorted() (all []*pb.UndecidedRecord) {
@@ -151,8 +151,8 @@ func (a remover) storeOverflow(ctx context.Context, p *erasurePlan, earlier eras
 		return nil
 	}
 	l := list{}
-	l.addKept(p.toReview, false)
-	l.addKept(slices.Concat(earlier.NearMisses, p.nearMisses), true)
+	l.addListed(p.toReview, false)
+	l.addListed(slices.Concat(earlier.NearMisses, p.nearMisses), true)
 	return a.storeList(ctx, p, l)
 }
 

@@ -76,7 +76,7 @@ func (s *Service) DeleteNode(ctx context.Context, req *pb.DeleteNodeRequest) (*e
 		return nil, err
 	}
 	switch s.appliedType(ctx, req.NodeId) {
-	case stored.MemoryType: // its deletion leaves a tombstone
+	case stored.MemoryType: // its deletion leaves a marker
 		return &emptypb.Empty{}, s.Memories.DeleteNode(ctx, withCascade(ctx, req), req.NodeId)
 	case stored.AgentType, stored.TemplateType:
 		if err := s.checkNotNeeded(ctx, w, req.NodeId); err != nil {

@@ -61,32 +61,32 @@ func (p *planner) readersOfArchived(session stored.Node) []string {
 	return ids
 }
 
-// inheritedMark returns the tombstone that marks a turn because its session carries on a marked chat, or nil.
-func (r *rule) inheritedMark(turn *pb.Node) *pb.Node {
-	for _, tombstone := range r.carriedTombstones(turn.SessionId) {
-		applies, err := appliesTo(r.st, tombstone, turn)
+// inheritedMarker returns the marker that marks a turn because its session carries on a marked chat, or nil.
+func (r *rule) inheritedMarker(turn *pb.Node) *pb.Node {
+	for _, marker := range r.carriedMarkers(turn.SessionId) {
+		applies, err := appliesTo(r.st, marker, turn)
 		if r.nodes.OK(err) && applies {
-			return tombstone
+			return marker
 		}
 	}
 	return nil
 }
 
-// carriedTombstones returns the tombstones that mark the whole of a chat which a session carries on.
-func (r *rule) carriedTombstones(sessionID string) []*pb.Node {
-	tombstones, known := r.carried[sessionID]
+// carriedMarkers returns the markers that mark the whole of a chat which a session carries on.
+func (r *rule) carriedMarkers(sessionID string) []*pb.Node {
+	markers, known := r.carried[sessionID]
 	if known {
-		return tombstones
+		return markers
 	}
 	for _, key := range r.carriedKeys(sessionID) {
-		for tombstone, err := range stored.Lookup(r.st.Graph, key) {
+		for marker, err := range stored.Lookup(r.st.Graph, key) {
 			if r.nodes.OK(err) {
-				tombstones = append(tombstones, tombstone.Node)
+				markers = append(markers, marker.Node)
 			}
 		}
 	}
-	r.carried[sessionID] = tombstones
-	return tombstones
+	r.carried[sessionID] = markers
+	return markers
 }
 
 // carriedKeys returns the keys of the resent messages with which a session begins.
@@ -100,7 +100,7 @@ func (r *rule) carriedKeys(sessionID string) (keys [][]byte) {
 		return nil
 	}
 	users, err := usersOf(r.st, session.Node)
-	if !r.nodes.OK(err) || !slices.ContainsFunc(unsearchedKeys(users), r.hasTombstone) {
+	if !r.nodes.OK(err) || !slices.ContainsFunc(unsearchedKeys(users), r.hasMarker) {
 		return nil
 	}
 	for _, prompt := range r.copies.LeadingCopies(sessionID, stored.PromptType) {

@@ -1,6 +1,6 @@
 package memory
 
-// This file writes the tombstone of a deleted memory, and finds the turns that tombstones mark.
+// This file writes the marker of a deleted memory, and finds the turns that markers mark.
 
 import (
 	"maps"
@@ -213,7 +213,7 @@ func firstDistinct(keys [][]byte, limit int) (distinct [][]byte) {
 	return distinct
 }
 
-// forget plans the deletion of a memory, which may be absent, and its tombstone if any turn stated it or any call read it.
+// forget plans the deletion of a memory, which may be absent, and its marker if any turn stated it or any call read it.
 func (p *planner) forget(s stored.Node, path string) {
 	p.delete(s, path)
 	p.noteRemoved(stored.Memory(s.Node))
@@ -224,7 +224,7 @@ func (p *planner) forget(s stored.Node, path string) {
 	if len(p.appendReaders(nil, s.Id)) > 0 { // their answers must not take the deletion for an expiry
 		keys = append(keys, withdrawnKey(s.Id))
 	}
-	p.addTombstone(s.Node, keys)
+	p.addMarker(s.Node, keys)
 }
 
 // statementKeys returns the keys of the turns that stated or repeat a memory, which may be nil.
@@ -243,24 +243,24 @@ func (p *planner) statementKeys(n *pb.Node) [][]byte {
 	return append(keys, p.repeatsOf(n, p.sessionsAround(m))...)
 }
 
-// addTombstone plans as many tombstones of a memory as the keys of its turns need.
-func (p *planner) addTombstone(n *pb.Node, keys [][]byte) {
+// addMarker plans as many markers of a memory as the keys of its turns need.
+func (p *planner) addMarker(n *pb.Node, keys [][]byte) {
 	for part := range slices.Chunk(firstDistinct(keys, len(keys)), graph.MaxForgottenKeys) {
-		p.createTombstone(n, part)
+		p.createMarker(n, part)
 	}
 }
 
-func (p *planner) createTombstone(n *pb.Node, keys [][]byte) {
+func (p *planner) createMarker(n *pb.Node, keys [][]byte) {
 	m := stored.Memory(n)
 	users := maps.Clone(m.Metadata) // any other entry may hold the fact
 	maps.DeleteFunc(users, func(key, _ string) bool { return !slices.Contains(subject.UserKeys(), key) })
-	tombstone := &pb.Node{Id: txn.NewID(), Type: stored.ForgottenType, Recording: &pb.Recording{
+	marker := &pb.Node{Id: txn.NewID(), Type: stored.ForgottenType, Recording: &pb.Recording{
 		Kind:           &pb.Recording_Forgotten{Forgotten: &pb.Forgotten{Keys: keys}},
 		Origin:         &pb.Origin{SessionIds: m.SessionIds, SourceIds: m.SourceIds, Metadata: users},
 		SubjectDigests: slices.Concat(n.Recording.SubjectDigests, p.Snap.Digester().Dropped(stored.SuccessorMetadata(m), users)),
 	}}
-	subject.AddNames(tombstone, n.Recording.Ownership.GetUsers())
-	p.Append(txn.Create(tombstone))
+	subject.AddNames(marker, n.Recording.Ownership.GetUsers())
+	p.Append(txn.Create(marker))
 }
 
 // sessionsAround returns the sessions that a memory came from, and then those that recalled it.
@@ -295,7 +295,7 @@ func (p *planner) appendReaders(ids []string, recalledID string) []string {
 // A searchedChat is a session in which turns may repeat a memory.
 type searchedChat struct {
 	stored.Node
-	// marksTexts is false if an erasure of the session's user would not find the digests in the memory's tombstone.
+	// marksTexts is false if an erasure of the session's user would not find the digests in the memory's marker.
 	marksTexts bool
 }
 
@@ -383,32 +383,32 @@ func usersOf(st *txn.Snapshot, n *pb.Node) (subject.Users, error) {
 
 // IsForgotten reports whether a turn stated a memory that was deleted since, is a copy of such a turn, or answers one.
 func IsForgotten(st *txn.Snapshot, turn *pb.Node) (bool, error) {
-	tombstone, err := findMark(st, turn, forgottenKey)
-	return tombstone != nil, err
+	marker, err := findMarker(st, turn, forgottenKey)
+	return marker != nil, err
 }
 
-// forgottenKey is the form of a key in the tombstone of a deleted or forgotten memory.
+// forgottenKey is the form of a key in the marker of a deleted or forgotten memory.
 func forgottenKey(key []byte) []byte { return key }
 
-// findMark returns a tombstone that marks a turn or its prompt, or nil. It passes each key through form.
-func findMark(st *txn.Snapshot, turn *pb.Node, form func(key []byte) []byte) (*pb.Node, error) {
+// findMarker returns a marker that marks a turn or its prompt, or nil. It passes each key through form.
+func findMarker(st *txn.Snapshot, turn *pb.Node, form func(key []byte) []byte) (*pb.Node, error) {
 	if count, err := st.Graph.CountNodes(0, stored.ForgottenType); err != nil || count == 0 {
 		return nil, err
 	}
-	for tombstone, err := range stored.Lookup(st.Graph, form(idKey(turn.Id))) {
-		return tombstone.Node, err
+	for marker, err := range stored.Lookup(st.Graph, form(idKey(turn.Id))) {
+		return marker.Node, err
 	}
 	for _, key := range [][]byte{textKey(turn), idKey(turn.SessionId)} {
-		for tombstone, err := range stored.Lookup(st.Graph, form(key)) {
+		for marker, err := range stored.Lookup(st.Graph, form(key)) {
 			if err != nil {
 				return nil, err
 			}
-			applies, err := appliesTo(st, tombstone.Node, turn)
+			applies, err := appliesTo(st, marker.Node, turn)
 			if err != nil {
 				return nil, err
 			}
 			if applies {
-				return tombstone.Node, nil
+				return marker.Node, nil
 			}
 		}
 	}
@@ -416,17 +416,17 @@ func findMark(st *txn.Snapshot, turn *pb.Node, form func(key []byte) []byte) (*p
 	if prompt.GetPrompt() == nil {
 		return nil, err
 	}
-	return findMark(st, prompt.Node, form)
+	return findMarker(st, prompt.Node, form)
 }
 
-// appliesTo reports whether a tombstone applies to a turn that has one of its keys. It does not if the user said the
-// text again after the tombstone was written, or if another user said it.
-func appliesTo(st *txn.Snapshot, tombstone, turn *pb.Node) (bool, error) {
+// appliesTo reports whether a marker applies to a turn that has one of its keys. It does not if the user said the
+// text again after the marker was written, or if another user said it.
+func appliesTo(st *txn.Snapshot, marker, turn *pb.Node) (bool, error) {
 	resent := turn.GetRecording().GetInferred()
-	if !resent && min(graph.Time(turn), turn.CreatedAt.AsTime().UnixNano()) > graph.Time(tombstone) {
+	if !resent && min(graph.Time(turn), turn.CreatedAt.AsTime().UnixNano()) > graph.Time(marker) {
 		return false, nil
 	}
-	if slices.Contains(graph.OriginOf(tombstone).GetSessionIds(), turn.SessionId) {
+	if slices.Contains(graph.OriginOf(marker).GetSessionIds(), turn.SessionId) {
 		return true, nil
 	}
 	session, err := stored.Decode(st.Graph.NodeByID(turn.SessionId))
@@ -437,7 +437,7 @@ func appliesTo(st *txn.Snapshot, tombstone, turn *pb.Node) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	owners, err := usersOf(st, tombstone)
+	owners, err := usersOf(st, marker)
 	if err != nil {
 		return false, err
 	}

@@ -149,15 +149,15 @@ func (r *rule) consequencesOfMemory(n *pb.Node, item givenItem, answer *pb.Node)
 }
 
 func (r *rule) consequencesOfTurn(turn *pb.Node) (all []consequence) {
-	marks := r.marksOf(turn)
-	if r.isPrivate(turn) || marks.forgotten != nil || r.wasAskedToForget(turn.Id) {
+	markers := r.markersOf(turn)
+	if r.isPrivate(turn) || markers.forgotten != nil || r.wasAskedToForget(turn.Id) {
 		return withholding("")
 	}
 	if r.followsQuarantined(turn) || r.copiesQuarantined(turn) {
 		return withholding("")
 	}
-	if marks.replaced != nil {
-		all = withholding(cmp.Or(r.statementsOf(marks.replaced), clip(textOf(turn), maxTurnChars)))
+	if markers.replaced != nil {
+		all = withholding(cmp.Or(r.statementsOf(markers.replaced), clip(textOf(turn), maxTurnChars)))
 	}
 	if turn.GetPrompt() == nil {
 		return all
@@ -184,11 +184,11 @@ func consequencesOfFact(m *pb.Memory, v verdict) []consequence {
 	}
 }
 
-// statementsOf returns the words of the turns that stated the fact of a tombstone, or "" if one is unknown. What an
+// statementsOf returns the words of the turns that stated the fact of a marker, or "" if one is unknown. What an
 // application pasted into them does not count.
-func (r *rule) statementsOf(tombstone *pb.Node) string {
+func (r *rule) statementsOf(marker *pb.Node) string {
 	var texts []string
-	for _, id := range graph.OriginOf(tombstone).GetSourceIds() {
+	for _, id := range graph.OriginOf(marker).GetSourceIds() {
 		source, err := stored.Decode(r.st.Graph.NodeByID(id))
 		if !r.nodes.OK(err) || textOf(source.Node) == "" {
 			return ""

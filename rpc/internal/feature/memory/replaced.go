@@ -1,7 +1,7 @@
 package memory
 
 // A put under a key overwrites the old text and its sources, but the chat that stated it stays. After "Works at Initech"
-// becomes "Works at Globex", recall would still return the message "I work at Initech". So the put writes a tombstone that
+// becomes "Works at Globex", recall would still return the message "I work at Initech". So the put writes a marker that
 // marks the turns which stated the old text.
 
 import (
@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
 )
 
-// replacedKey is the form of a key in the tombstone of a replaced value. Extraction skips only that value's sources.
+// replacedKey is the form of a key in the marker of a replaced value. Extraction skips only that value's sources.
 func replacedKey(key []byte) []byte { return stored.PlainKey("replaced", string(key)) }
 
 // valueSince returns since when a memory has had its value, in Unix nanoseconds.
@@ -67,7 +67,7 @@ func dropsText(old *pb.Node, next *pb.Memory) bool {
 	return false
 }
 
-// markReplaced plans the tombstone of a text that a put drops, because the put drops the text's sources. A turn that
+// markReplaced plans the marker of a text that a put drops, because the put drops the text's sources. A turn that
 // is a source of the new value is not marked, unless the old value was extracted from it.
 func (p *planner) markReplaced(old *pb.Node, next *pb.Memory) {
 	m := stored.Memory(old)
@@ -94,5 +94,5 @@ func (p *planner) markReplaced(old *pb.Node, next *pb.Memory) {
 			keys = append(keys, replacedKey(key))
 		}
 	}
-	p.addTombstone(old, keys)
+	p.addMarker(old, keys)
 }

@@ -1,7 +1,7 @@
 package memory
 
 // Deleting a fact does not delete it from an application's history. Ada says "I have asthma", asks to forget it, and
-// chats on. The model still reads her statement, and answers "With your asthma, walk slowly". No tombstone knows that
+// chats on. The model still reads her statement, and answers "With your asthma, walk slowly". No marker knows that
 // answer, and its call recalled nothing. This file withholds such answers. It reads the earlier turns of a conversation
 // only if that is known to have had a withdrawn text, so other recalls stay cheap.
 
@@ -84,7 +84,7 @@ func (r *rule) hadWithdrawnText(sessionID string) bool {
 	had, known := r.exposed[sessionID]
 	if !known {
 		s := r.session(sessionID)
-		had = s.isPrivate || s.isShared || r.hasTombstone(stored.ExposedKey(sessionID)) || r.beginsWithForgotten(sessionID)
+		had = s.isPrivate || s.isShared || r.hasMarker(stored.ExposedKey(sessionID)) || r.beginsWithForgotten(sessionID)
 		r.exposed[sessionID] = had
 	}
 	return had
@@ -95,7 +95,7 @@ func (r *rule) beginsWithForgotten(sessionID string) bool {
 		return false
 	}
 	history := r.copies.LeadingCopies(sessionID, stored.ResponseType)
-	return slices.ContainsFunc(history, func(answer *pb.Node) bool { return r.marksOf(answer).forgotten != nil })
+	return slices.ContainsFunc(history, func(answer *pb.Node) bool { return r.markersOf(answer).forgotten != nil })
 }
 
 // turnsUntil returns the last prompts and answers of a session up to one of its answers.
@@ -160,7 +160,7 @@ func (r *rule) withdrawnTextsOf(turn *pb.Node) []func(search.Terms) bool {
 // the text of an item is unknown, the answer stands in for it. So does a copy for its deleted original. resent is the turn,
 // or its copy.
 func (r *rule) withdrawnTextsIn(turn, resent *pb.Node) (texts []string) {
-	isWithdrawn := !r.admits(turn) || r.marksOf(turn).forgotten != nil
+	isWithdrawn := !r.admits(turn) || r.markersOf(turn).forgotten != nil
 	isWithdrawnPrompt := turn.GetPrompt() != nil && isWithdrawn
 	if isWithdrawnPrompt || r.mayCopyDeleted(turn) {
 		return []string{textOf(resent)}

@@ -427,8 +427,8 @@ func TestAResentRequestStaysWithheldOnceItsOriginalIsDeleted(t *testing.T) {
 	request := c.say("Forget about the walnuts.", "Today is Monday.", "Done.")
 	r.withdraw(request.PromptId, m.Id)
 	c.say("Suggest a snack.", "", "Peel an orange.")
-	r.removeWithoutTombstone(request.ResponseId)
-	r.removeWithoutTombstone(request.PromptId)
+	r.removeWithoutMarker(request.ResponseId)
+	r.removeWithoutMarker(request.PromptId)
 	r.wantInBlock(profileOf("ada", "walnuts"), "walnuts", false)
 	r.wantGiven("ada", "Suggest a snack.", true)
 }
@@ -533,8 +533,8 @@ func TestAnAnswerStaysWithheldOnceTheStatementThatItRepeatsIsDeleted(t *testing.
 			c.say("Suggest a sport.", "", "With asthma, walk slowly.")
 			r.wantGiven("ada", "With asthma, walk slowly.", false)
 
-			r.removeWithoutTombstone(statement.ResponseId)
-			r.removeWithoutTombstone(statement.PromptId)
+			r.removeWithoutMarker(statement.ResponseId)
+			r.removeWithoutMarker(statement.PromptId)
 			r.wantGiven("ada", "With asthma, walk slowly.", false)
 			r.wantGiven("ada", "Suggest a sport.", true)
 		})
@@ -547,8 +547,8 @@ func TestADeletedTurnHidesOnlyLaterAnswersOfAChatWithAWithdrawnText(t *testing.T
 	c.say("Good morning.", "", "Welcome back.")
 	deleted := c.say("Suggest a snack.", "", "Peel an orange.")
 	c.say("Suggest a sport.", "", "Walk slowly.")
-	r.removeWithoutTombstone(deleted.ResponseId)
-	r.removeWithoutTombstone(deleted.PromptId)
+	r.removeWithoutMarker(deleted.ResponseId)
+	r.removeWithoutMarker(deleted.PromptId)
 	r.wantGiven("ada", "Walk slowly.", true)
 
 	statement := c.say("I have asthma.", "", "Noted.")
@@ -557,7 +557,7 @@ func TestADeletedTurnHidesOnlyLaterAnswersOfAChatWithAWithdrawnText(t *testing.T
 	r.wantGiven("ada", "Walk slowly.", false)
 }
 
-// The statement had more text than its copy, so no tombstone knows the copy. An erasure removes the entries too.
+// The statement had more text than its copy, so no marker knows the copy. An erasure removes the entries too.
 func TestTheCopyOfAnErasedStatementWithholdsTheAnswersThatRepeatIt(t *testing.T) {
 	r := start(t)
 	c := r.chat("ada", "chat")

@@ -36,10 +36,10 @@ type rule struct {
 	prompts     *recorded.Prompts
 	copies      *recorded.Copies
 
-	// These cache the methods session, endedFacts, marksOf, carriedTombstones, hadWithdrawnText and withdrawnTextsOf.
+	// These cache the methods session, endedFacts, markersOf, carriedMarkers, hadWithdrawnText and withdrawnTextsOf.
 	sessions       map[string]sessionTraits
 	ended          map[string][]*pb.Node
-	marks          map[string]turnMarks
+	markers        map[string]turnMarkers
 	carried        map[string][]*pb.Node
 	exposed        map[string]bool
 	withdrawnTexts map[string][]func(search.Terms) bool
@@ -55,7 +55,7 @@ func (m *Service) newRule(st *txn.Snapshot, req scopedRequest) (*rule, error) {
 	return &rule{
 		scope: s, st: st, now: m.Clock(), lookup: st.NewLookup(), quarantines: m.Quarantined(st), nodes: stored.NewCache(st.Graph),
 		prompts: recorded.NewPrompts(st.Graph), copies: recorded.NewCopies(st.Graph, st.Digester()),
-		sessions: map[string]sessionTraits{}, ended: map[string][]*pb.Node{}, marks: map[string]turnMarks{},
+		sessions: map[string]sessionTraits{}, ended: map[string][]*pb.Node{}, markers: map[string]turnMarkers{},
 		carried: map[string][]*pb.Node{}, exposed: map[string]bool{}, withdrawnTexts: map[string][]func(search.Terms) bool{},
 		afterQuarantined: map[string]bool{}, lostWithdrawn: map[string]bool{},
 	}, nil
@@ -147,38 +147,38 @@ func (r *rule) judgeStanding(n *pb.Node) verdict {
 }
 
 // wasAskedToForget reports whether a request to forget has reached a memory or a turn, or a memory was deleted.
-func (r *rule) wasAskedToForget(id string) bool { return r.hasTombstone(withdrawnKey(id)) }
+func (r *rule) wasAskedToForget(id string) bool { return r.hasMarker(withdrawnKey(id)) }
 
-func (r *rule) hasTombstone(key []byte) bool {
+func (r *rule) hasMarker(key []byte) bool {
 	for _, err := range r.st.Graph.Lookup(0, key) {
 		return r.nodes.OK(err)
 	}
 	return false
 }
 
-// turnMarks are the tombstones that mark a turn. Each may be nil.
-type turnMarks struct{ forgotten, replaced *pb.Node }
+// turnMarkers are the markers that mark a turn. Each may be nil.
+type turnMarkers struct{ forgotten, replaced *pb.Node }
 
-func (r *rule) marksOf(turn *pb.Node) turnMarks {
-	marks, known := r.marks[turn.Id]
+func (r *rule) markersOf(turn *pb.Node) turnMarkers {
+	markers, known := r.markers[turn.Id]
 	if known {
-		return marks
+		return markers
 	}
 	var err error
-	marks.forgotten, err = findMark(r.st, turn, forgottenKey)
-	if r.nodes.OK(err) && marks.forgotten == nil {
-		marks.forgotten = r.inheritedMark(turn)
+	markers.forgotten, err = findMarker(r.st, turn, forgottenKey)
+	if r.nodes.OK(err) && markers.forgotten == nil {
+		markers.forgotten = r.inheritedMarker(turn)
 	}
 	if r.nodes.OK(err) {
-		marks.replaced, err = findMark(r.st, turn, replacedKey)
+		markers.replaced, err = findMarker(r.st, turn, replacedKey)
 		r.nodes.OK(err)
 	}
-	r.marks[turn.Id] = marks
-	return marks
+	r.markers[turn.Id] = markers
+	return markers
 }
 
 // isWithdrawn reports whether a turn stated a fact that was deleted, forgotten or replaced.
-func (r *rule) isWithdrawn(turn *pb.Node) bool { return r.marksOf(turn) != turnMarks{} }
+func (r *rule) isWithdrawn(turn *pb.Node) bool { return r.markersOf(turn) != turnMarkers{} }
 
 // endedFacts returns the memories from a session that are superseded, forgotten, lapsed or quarantined, newest first.
 func (r *rule) endedFacts(sessionID string) []*pb.Node {

@@ -141,8 +141,8 @@ func (r *rig) deleteByID(id string) {
 	txntest.Must(r.service.Delete(r.t.Context(), &pb.MemoryRef{Id: id}))(r.t)
 }
 
-// removeWithoutTombstone deletes a node as expiry does.
-func (r *rig) removeWithoutTombstone(id string) {
+// removeWithoutMarker deletes a node as expiry does.
+func (r *rig) removeWithoutMarker(id string) {
 	r.t.Helper()
 	write := txntest.Must(r.Begin(r.t.Context(), nil))(r.t)
 	txntest.Must(write.Run(func(*txn.Snapshot) (*txn.Plan, error) {
@@ -169,7 +169,7 @@ func TestEveryRecallHidesTheAnswersThatSawAWithdrawnFact(t *testing.T) {
 		"deleted":             {func(r *rig, m *pb.Memory) { r.deleteByID(m.Id) }, always},
 		"superseded":          {func(r *rig, m *pb.Memory) { supersede(r, m) }, ""},
 		"successor deleted":   {func(r *rig, m *pb.Memory) { r.deleteByID(supersede(r, m)) }, ""},
-		"expired":             {func(r *rig, m *pb.Memory) { r.removeWithoutTombstone(m.Id) }, "memory, memory without a source"},
+		"expired":             {func(r *rig, m *pb.Memory) { r.removeWithoutMarker(m.Id) }, "memory, memory without a source"},
 		"replaced": {func(r *rig, m *pb.Memory) {
 			r.putMemory(&pb.PutMemoryRequest{User: "ada", Key: m.Key, Text: "Has hay fever"})
 		}, "memory, memory without a source"}, // memory_ids do not tell which text the call was given

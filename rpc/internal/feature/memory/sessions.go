@@ -76,8 +76,8 @@ func (r *rule) isResentFromArchive(turn *pb.Node) bool {
 	return slices.ContainsFunc(r.copies.Originals(turn), stored.IsArchived)
 }
 
-// mayCopyDeleted reports whether a resent turn has no original, and its session has lost a turn that a tombstone names. The
-// turn may then be a copy of that one, with another text than the tombstone knows.
+// mayCopyDeleted reports whether a resent turn has no original, and its session has lost a turn that a marker names. The
+// turn may then be a copy of that one, with another text than the marker knows.
 func (r *rule) mayCopyDeleted(turn *pb.Node) bool {
 	if !recorded.IsHistory(turn) || len(r.copies.Originals(turn)) > 0 {
 		return false

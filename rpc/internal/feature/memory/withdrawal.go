@@ -36,7 +36,7 @@ type Withdrawal struct {
 	StatementIDs []string
 }
 
-// requestKeys returns the lookup keys of the tombstones of a user's requests.
+// requestKeys returns the lookup keys of the markers of a user's requests.
 func requestKeys(user subject.Users) (keys [][]byte) {
 	for _, digest := range slices.Sorted(maps.Keys(user)) {
 		keys = append(keys, stored.PlainKey("request to forget", digest))
@@ -48,14 +48,14 @@ func requestKeys(user subject.Users) (keys [][]byte) {
 func RequestsToForget(st *txn.Snapshot, user subject.Users, after int64) (prompts []stored.Node, _ error) {
 	seen := map[string]bool{}
 	for _, key := range requestKeys(user) {
-		for tombstone, err := range stored.Lookup(st.Graph, key) {
+		for marker, err := range stored.Lookup(st.Graph, key) {
 			if err != nil {
 				return nil, err
 			}
-			if graph.Time(tombstone.Node) < after { // a tombstone is newer than its request
+			if graph.Time(marker.Node) < after { // a marker is newer than its request
 				break
 			}
-			for _, id := range graph.OriginOf(tombstone.Node).GetSourceIds() {
+			for _, id := range graph.OriginOf(marker.Node).GetSourceIds() {
 				prompt, err := stored.Decode(st.Graph.NodeByID(id))
 				if err != nil {
 					return nil, err
@@ -70,10 +70,10 @@ func RequestsToForget(st *txn.Snapshot, user subject.Users, after int64) (prompt
 	return prompts, nil
 }
 
-// withdraw plans a withdrawal. The memory and the request get separate tombstones, because the erasure of a session
-// deletes the tombstones that derive from that session. all are the withdrawals of the batch.
+// withdraw plans a withdrawal. The memory and the request get separate markers, because the erasure of a session
+// deletes the markers that derive from that session. all are the withdrawals of the batch.
 func (p *planner) withdraw(w Withdrawal, all []Withdrawal) {
-	// asked is not stored. It describes the request as a memory, from which a tombstone can be made.
+	// asked is not stored. It describes the request as a memory, from which a marker can be made.
 	asked := &pb.Memory{Id: w.Request.Id, Text: "request", SourceIds: []string{w.Request.Id}}
 	if w.IsRepeated {
 		asked.SourceIds = append(asked.SourceIds, w.StatementIDs...)
@@ -119,7 +119,7 @@ func (p *planner) withdraw(w Withdrawal, all []Withdrawal) {
 			p.replace(s.Node, "")
 		}
 	}
-	p.addTombstone(request, p.exceptLaterPrompts(keys, sessions, w.Request))
+	p.addMarker(request, p.exceptLaterPrompts(keys, sessions, w.Request))
 }
 
 // equalStatements returns the prompts before a request that have the text of one of its statements, in other sessions. A
@@ -183,7 +183,7 @@ func markForgotten(m *pb.Memory, withdrawals []Withdrawal) {
 	keepForgottenStrings(m, named)
 }
 
-// withdrawStatements plans the tombstone of a memory. sessions are those in which the user may have stated it again.
+// withdrawStatements plans the marker of a memory. sessions are those in which the user may have stated it again.
 func (p *planner) withdrawStatements(n *pb.Node, sessions []string, request *pb.Node) {
 	m := stored.Memory(n)
 	p.noteRemoved(m)
@@ -191,7 +191,7 @@ func (p *planner) withdrawStatements(n *pb.Node, sessions []string, request *pb.
 	searched := p.withReadersOf(m.SourceIds, around)
 	keys := slices.Concat([][]byte{withdrawnKey(m.Id)}, p.statementKeys(n), p.repeatsOf(n, searched[len(around):]))
 	keys = slices.Concat(keys, p.mentionsOfMemory(n), p.laterAnswerKeys(m.SourceIds))
-	p.addTombstone(n, p.exceptLaterPrompts(keys, slices.Concat(sessions, searched), request))
+	p.addMarker(n, p.exceptLaterPrompts(keys, slices.Concat(sessions, searched), request))
 }
 
 // earlierValues returns the memories of the same user that a memory has superseded, directly or not.
@@ -253,7 +253,7 @@ func (p *planner) laterAnswerKeys(sourceIDs []string) (keys [][]byte) {
 }
 
 // exceptLaterPrompts removes the keys of the prompts that the user wrote after a request, which may state the fact
-// again. A tombstone has the time of the extraction, not of the request, so it would mark those prompts too. Earlier
+// again. A marker has the time of the extraction, not of the request, so it would mark those prompts too. Earlier
 // turns with the same text are marked by their ids instead.
 func (p *planner) exceptLaterPrompts(keys [][]byte, sessions []string, request *pb.Node) [][]byte {
 	isLater := map[string]bool{}

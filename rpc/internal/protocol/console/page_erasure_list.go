@@ -153,9 +153,9 @@ func (c *console) keptPage(v *visit) error {
 	if err != nil {
 		return err
 	}
-	var records []receipt.KeptRecord
+	var records []receipt.ListedRecord
 	var unnamed int64
-	listed := map[string]receipt.KeptRecord{}
+	listed := map[string]receipt.ListedRecord{}
 	for _, r := range receipts {
 		for _, id := range r.Kept {
 			records = append(records, keptByDecision(id, listed))
@@ -180,11 +180,11 @@ func (c *console) keptPage(v *visit) error {
 }
 
 // keptByDecision describes a record that an admin has kept, as an earlier receipt lists it.
-func keptByDecision(id string, listed map[string]receipt.KeptRecord) receipt.KeptRecord {
+func keptByDecision(id string, listed map[string]receipt.ListedRecord) receipt.ListedRecord {
 	if r, found := listed[id]; found {
 		return r
 	}
-	r := receipt.KeptRecord{ID: id, Kind: "record", Reason: "an admin chose to keep it"}
+	r := receipt.ListedRecord{ID: id, Kind: "record", Reason: "an admin chose to keep it"}
 	if receipt.IsGapID(id) {
 		r.Kind = receipt.GapKind
 	}

@@ -25,8 +25,8 @@ func (s *span) readContent(c *request.Call, request requestBody, r reply) {
 	needsOutput := !s.failed && lacksOutput(c.Output, c.FinishReason) || s.isRawText(c.Output)
 	hasMore := s.hasForeignMessages()
 	hasAllContent := !needsInput && !needsOutput && !hasMore
-	hasAllFacts := c.Model != "" && (c.Usage != nil || s.failed)
-	if hasAllContent && hasAllFacts {
+	hasModelAndUsage := c.Model != "" && (c.Usage != nil || s.failed)
+	if hasAllContent && hasModelAndUsage {
 		return
 	}
 	if s.found == nil {
@@ -34,7 +34,7 @@ func (s *span) readContent(c *request.Call, request requestBody, r reply) {
 	}
 	e := s.found
 	s.unaligned = s.unaligned || hasMore || e.input != nil
-	s.addFoundFacts(c)
+	s.addFoundFields(c)
 	if s.hidesContent() {
 		return
 	}
@@ -77,8 +77,8 @@ func (e *evidence) extends(input []message.Message) bool {
 	return e.request["model"] != nil && len(e.input) > len(input) && e.input[len(e.input)-1].Text() == input[len(input)-1].Text()
 }
 
-// addFoundFacts gives a call the id, the model and the tokens that it lacks.
-func (s *span) addFoundFacts(c *request.Call) {
+// addFoundFields gives a call the id, the model and the tokens that it lacks.
+func (s *span) addFoundFields(c *request.Call) {
 	e := s.found
 	if c.CallID == "" {
 		c.CallID = s.short("the response id", e.reply.id)

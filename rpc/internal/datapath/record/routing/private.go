@@ -19,7 +19,7 @@ import (
 )
 
 // maxMarkedSessions bounds the other sessions of a chat whose metadata gets a late mark, because each is a condition of the
-// plan. The rest get tombstones.
+// plan. The rest get markers.
 const maxMarkedSessions = 400
 
 // isPrivate reports whether a session, which may be nil, is private.
@@ -32,7 +32,7 @@ func InheritPrivateMark(d *txn.Draft, session, from *txn.Session) {
 	if from == nil || isPrivate(d, session) {
 		return
 	}
-	if isPrivate(d, from) || from.Position != 0 && hasTombstone(d, from.ID) {
+	if isPrivate(d, from) || from.Position != 0 && hasMarker(d, from.ID) {
 		markChat(d, session, &request.Notes{})
 	}
 }
@@ -44,7 +44,7 @@ func markChat(d *txn.Draft, session *txn.Session, notes *request.Notes) {
 		if i < maxMarkedSessions {
 			markSession(d, d.Session(id), notes)
 		} else if !stored.IsPrivate(d.Node(id).GetSession()) {
-			addTombstone(d, id)
+			addMarker(d, id)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func sessionsOfChat(d *txn.Draft, id string) (ids []string) {
 	return ids
 }
 
-func hasTombstone(d *txn.Draft, id string) bool {
+func hasMarker(d *txn.Draft, id string) bool {
 	for range d.Planned("", stored.PrivateKey(id)) {
 		return true
 	}
@@ -82,17 +82,17 @@ func hasTombstone(d *txn.Draft, id string) bool {
 	return d.OK(err) && isStored
 }
 
-// addTombstone marks a session by a record outside it, which is erased with the session.
-func addTombstone(d *txn.Draft, id string) {
-	if !hasTombstone(d, id) {
-		putTombstones(d, id, append(dependentKeys(d, id), stored.PrivateKey(id)))
+// addMarker marks a session by a record outside it, which is erased with the session.
+func addMarker(d *txn.Draft, id string) {
+	if !hasMarker(d, id) {
+		putMarkers(d, id, append(dependentKeys(d, id), stored.PrivateKey(id)))
 	}
 }
 
 // withholdDependents marks the answers that depend on a session which becomes private.
 func withholdDependents(d *txn.Draft, s *txn.Session) {
 	if s.Position != 0 {
-		putTombstones(d, s.ID, dependentKeys(d, s.ID))
+		putMarkers(d, s.ID, dependentKeys(d, s.ID))
 	}
 }
 
@@ -103,7 +103,7 @@ func dependentKeys(d *txn.Draft, id string) [][]byte {
 	return keys
 }
 
-func putTombstones(d *txn.Draft, sessionID string, keys [][]byte) {
+func putMarkers(d *txn.Draft, sessionID string, keys [][]byte) {
 	for part := range slices.Chunk(keys, graph.MaxForgottenKeys) {
 		d.Put(&pb.Node{Id: txn.NewID(), Type: stored.ForgottenType, Recording: &pb.Recording{
 			Kind:   &pb.Recording_Forgotten{Forgotten: &pb.Forgotten{Keys: part}},
@@ -112,14 +112,14 @@ func putTombstones(d *txn.Draft, sessionID string, keys [][]byte) {
 	}
 }
 
-// markSession marks one session, which may be nil. An archived or held session cannot be changed, and gets a tombstone.
+// markSession marks one session, which may be nil. An archived or held session cannot be changed, and gets a marker.
 func markSession(d *txn.Draft, s *txn.Session, notes *request.Notes) {
 	if s == nil || isPrivate(d, s) {
 		return
 	}
 	isArchived := s.Position != 0 && !s.Guarded
 	if s.Held || isArchived {
-		addTombstone(d, s.ID)
+		addMarker(d, s.ID)
 		return
 	}
 	withholdDependents(d, s)

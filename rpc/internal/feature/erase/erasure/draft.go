@@ -9,7 +9,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 )
 
-// A Draft holds the facts for a receipt that cannot be derived once the sessions are gone. Until the erasure is done,
+// A Draft holds what a receipt needs and what cannot be derived once the sessions are gone. Until the erasure is done,
 // it is stored unsigned in the record's receipt field. All fields are optional. [Draft.Kind] and [Draft.Phase] interpret its flags.
 type Draft struct {
 	// MaskedSubject and Unmatched are as in [receipt.Receipt], under the same JSON names.
@@ -54,7 +54,7 @@ func DraftOf(e *logpb.Erasure) (d Draft) {
 // Memories returns how many records outside sessions an erasure with this draft covers. One that only finishes another
 // may have a placeholder instead.
 func (d Draft) Memories(e *logpb.Erasure) int64 {
-	if d.Finishes != "" && len(d.MemoryDigests) == 0 {
+	if d.IsDecision() && len(d.MemoryDigests) == 0 {
 		return 0
 	}
 	return e.Memories

@@ -31,7 +31,7 @@ func (d Draft) Kind() Kind {
 	switch {
 	case d.SourceLineage != "" || d.DeletedRevision != 0:
 		return Replay
-	case d.Finishes != "":
+	case d.IsDecision():
 		return Finish
 	case len(d.Tasks) > 0:
 		return Late
@@ -39,6 +39,9 @@ func (d Draft) Kind() Kind {
 		return Request
 	}
 }
+
+// IsDecision reports whether the erasure is a Finish, or the Replay of one.
+func (d Draft) IsDecision() bool { return d.Finishes != "" }
 
 // IsSubjectRequest reports whether a caller asked to erase a subject, and not a session or a tenant.
 func (d Draft) IsSubjectRequest() bool { return d.Kind() == Request && d.MaskedSubject != nil }
@@ -86,5 +89,5 @@ func (d Draft) NeedsSearch() bool {
 
 // AwaitsArchives reports whether the erasure must read archives before it can be resolved.
 func (d Draft) AwaitsArchives() bool {
-	return slices.ContainsFunc(d.ToReview, receipt.KeptRecord.IsUnread)
+	return slices.ContainsFunc(d.ToReview, receipt.ListedRecord.IsUnread)
 }

@@ -41,7 +41,7 @@ func (w *Worker) lacksMembers() bool {
 // catchUp saves the progress in the erasure's Members; the signed receipt does not change. If the step fails, catchUp
 // sets w.blocked.
 func (w *Worker) catchUp(ctx context.Context) {
-	next, err := w.nextLate(ctx, w.newest)
+	next, err := w.nextCatchUp(ctx, w.newest)
 	if err == nil && next != nil {
 		_, err = w.Graph.Save(ctx, next)
 	}
@@ -50,9 +50,9 @@ func (w *Worker) catchUp(ctx context.Context) {
 	}
 }
 
-// nextLate returns the next state of a finished erasure, or nil if all members have purged. e.Members lists the members
+// nextCatchUp returns the next state of a finished erasure, or nil if all members have purged. e.Members lists the members
 // that have purged. The next state lists one more member, or has an empty list if all must purge again.
-func (w *Worker) nextLate(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
+func (w *Worker) nextCatchUp(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
 	members, err := w.Members.Members()
 	if err != nil {
 		return nil, err
