@@ -1,6 +1,7 @@
 package ownership
 
-// This file adds the listed records that an operator has decided to erase.
+// No link leads to a record that was only listed, such as a call that writes a title for Ada's chat. Once an operator has decided
+// to erase it, a second search must therefore start from its id. This file adds such records.
 
 import (
 	"maps"

@@ -1,7 +1,7 @@
 package ownership
 
-// This file finds the sessions of a conversation that were written before it named its user. The recorder cannot add the user
-// to one that is archived or held.
+// A conversation may name its user late. Ada chats as a visitor, the session is archived, and she then signs in and goes on. The
+// recorder cannot add her to a session that is archived or held. This file finds such sessions from those that name her.
 
 import (
 	"cmp"

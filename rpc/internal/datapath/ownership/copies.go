@@ -1,6 +1,7 @@
 package ownership
 
-// This file takes single calls and spans out of the sessions that do not name the subject.
+// A subject's words may be in a session that also has those of others. An experiment runs on Ada's dataset item and on Bob's, and
+// records both calls in one session. This file takes her calls and spans out of it, and the whole session only if it has no others.
 
 import (
 	"bytes"

@@ -1,7 +1,7 @@
 package ownership
 
-// This file decides about the histories that MemoryGraphSession stores for the OpenAI Agents SDK. Their items are
-// memories without a source, which only their session key ties to a session.
+// MemoryGraphSession stores a history for the OpenAI Agents SDK. Its items are memories without a source, so no link leads from
+// Ada's session "chat-17" to them: they only have the same session key. This file decides about histories by their keys.
 
 import (
 	"crypto/sha256"

@@ -1,7 +1,8 @@
 package ownership
 
-// This file lists the sessions that stay although they may be the subject's: those in the subject's traces, and those
-// with the key of one of the subject's histories.
+// A session may be the subject's without proof. Ada's agent calls a service, which records its call in her trace, but under a key
+// of its own and without a user. This file lists such sessions for review: those in the subject's traces, and those with the key
+// of one of the subject's histories.
 
 import (
 	"slices"

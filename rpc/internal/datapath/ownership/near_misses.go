@@ -1,6 +1,7 @@
 package ownership
 
-// This file finds the records that have a subject's value in a place that does not make them the subject's.
+// An application may name a person in several ways. The erasure of user_id=ada does not take a session with customer=ada, which
+// may be another Ada's, but the operator must learn of it. This file finds such near misses.
 
 import (
 	"cmp"

@@ -1,6 +1,7 @@
 package ownership
 
-// This file decides about the records outside sessions.
+// Memories, dataset items and some scores belong to no session, so they outlive the deletion of one. The memory "Has asthma" may
+// name no user, but its source is a message of Ada. This file takes such a record if it names the subject, or derives from her data.
 
 import (
 	"cmp"

@@ -1,6 +1,7 @@
 package ownership
 
-// This file follows the sessions of a subject into their traces.
+// A trace may span several sessions and users. A batch job calls a model for Ada and for Bob, and its root span has the input of
+// both. Her call must go, his must stay, and the root must lose its content. This file follows a subject's sessions into their traces.
 
 import (
 	"iter"

@@ -1,6 +1,7 @@
 package ownership
 
-// This file decides whether a store item that the subject's run wrote is also another user's.
+// An item of the LangGraph store names the run that wrote it, but not whom it is about. Ada's run may write her preferences, or a
+// team's glossary that Bob's runs read too. This file decides whether an item that the subject's run wrote is also another user's.
 
 import (
 	"iter"

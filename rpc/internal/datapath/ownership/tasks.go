@@ -1,6 +1,7 @@
 package ownership
 
-// This file follows a dataset item into the calls and spans of the experiments that ran on it.
+// An experiment repeats the text of its dataset items in calls that name no user. If an item was made from Ada's question, each
+// run on it has her words. This file follows an item through its results into their tasks: the calls and spans that were made for it.
 
 import (
 	"cmp"

@@ -1,7 +1,7 @@
 package ownership
 
-// This file decides about the templates that a subject's sessions use. A template belongs to no session, but the system
-// prompt of an imported chat is stored as one.
+// A template belongs to no session, but releases before 0.11.0 imported the system prompt of a chat as one. "The customer is Ada"
+// must go with her sessions, and "You are a helpful assistant", which Bob's use too, must stay. This file decides about templates.
 
 import (
 	"slices"

@@ -1,6 +1,7 @@
 package ownership
 
-// This file lists the calls of experiments that ended before they stored a result. Only a result ties a call to its item.
+// Only a result ties the call of an experiment to its item. If a run sends Ada's question to a model and then crashes, the call has
+// her words, and no link leads to it. This file lists the calls that no result names.
 
 import (
 	"iter"

@@ -1,6 +1,7 @@
 package ownership
 
-// This file finds the system prompts that outlived their imported chats. A deleted chat leaves marks of whose they were.
+// An imported system prompt can outlive its chat: Ada's chat is deleted, and "The customer is Ada" stays as a template that nothing
+// uses. So a deleted chat leaves marks of whose its templates were. This file makes these marks, and lists the templates by them.
 
 import (
 	"slices"

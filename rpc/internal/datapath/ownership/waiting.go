@@ -1,6 +1,7 @@
 package ownership
 
-// This file finds the traces that name a subject in a waiting span, and so may have no session yet.
+// A span may wait for the rest of its trace before it gets a session. If it names Ada, a search of the sessions misses it, and it
+// would create a session for her after the erasure. This file finds the traces of such spans.
 
 import (
 	"slices"

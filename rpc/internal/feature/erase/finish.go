@@ -1,6 +1,8 @@
 package erase
 
-// This file plans the erasure that finishes an incomplete one: it applies an operator's decision to the list.
+// Deleting a listed record is not enough: its bytes must leave every disk, and a restore must not bring it back. So a decision is a
+// second erasure, which finishes the first. If the operator erases a title call from Ada's list, that erasure takes the call and its
+// scores, and signs a receipt of its own. This file plans it.
 
 import (
 	"context"

@@ -1,6 +1,7 @@
 package erase
 
-// This file stores the marks of an erasure for good, so that no import undoes it.
+// Late reports are refused for 24 hours, but a file can be imported at any time. Last year's export still has Ada's chats, and would
+// undo her erasure. So this file stores the marks of an erasure for good, with the time at which it began.
 
 import (
 	"context"

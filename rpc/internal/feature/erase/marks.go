@@ -1,7 +1,8 @@
 package erase
 
-// This file collects the marks of an erasure: digests of the ids of what it erases. The cluster refuses reports with
-// these ids for 24 hours, and a replay finds by them the records that a backup holds in another place.
+// An erased call can return: an exporter retries Ada's span a minute later, or a backup has the call in another session. An erasure
+// therefore keeps marks, which are digests of the ids of what it erases. The cluster refuses reports with these ids for 24 hours, and
+// a replay finds the records by them. This file collects the marks.
 
 import (
 	"context"

@@ -1,7 +1,8 @@
 package erase
 
-// This file lets an erasure wait for the vault. An archive names the calls and traces by which other records are found, so
-// it must be read before it is deleted. Meanwhile the erasure deletes everything that it can find without the archive.
+// An archive names the calls and traces by which other records are found, so it must be read before it is deleted. But an outage of
+// the vault must not keep live data. If Ada has a live and an archived session, the erasure deletes the live one and whatever else
+// it can find without the archive. It then waits for the vault, and searches again.
 
 import (
 	"cmp"

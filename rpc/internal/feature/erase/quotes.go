@@ -1,6 +1,7 @@
 package erase
 
-// This file searches for the records that quote the subjects of erasures, before their words are deleted.
+// A call that writes a title for Ada's chat has her words, but may have no link to her. Only her words can find it, and they are gone
+// after the first deletion. So this file searches for the records that quote the subjects of erasures first, and lists them.
 
 import (
 	"context"

@@ -1,6 +1,7 @@
 package erase
 
-// This file erases the sessions that queued calls gave to a subject between the request for its erasure and the marks.
+// Late writes are refused only once the marks are stored. A call that Ada made before her erasure may leave a queue between the
+// request and the marks, and create a session that the plan lacks. This file erases such sessions.
 
 import (
 	"cmp"

@@ -1,6 +1,7 @@
 package erase
 
-// This file replays erasures: it applies them again to a graph that was restored from a backup taken before them.
+// A restore would undo an erasure: Monday's backup still has Ada, who was erased on Tuesday. This file replays erasures: it applies
+// them again to a graph that was restored from a backup taken before them.
 
 import (
 	"cmp"

@@ -1,6 +1,7 @@
 package erase
 
-// This file selects what the replay of a receipt must remove from a restored graph.
+// A receipt describes the graph at the time of its erasure, and a backup has an earlier one. Ada may have a session there that was
+// deleted before her erasure, and that the receipt does not list. This file selects what a replay must remove from a restored graph.
 
 import (
 	"bytes"

@@ -1,7 +1,7 @@
 package erase
 
-// This file erases imported system prompts. The draft lists their ids, because they cannot be found through the
-// sessions once those are deleted.
+// Releases before 0.11.0 imported a chat's system prompt, such as "The customer is Ada", as a template outside its session. It can be
+// deleted only after the sessions that use it, which are also the only way to find it. So the draft lists its id first.
 
 import (
 	"context"

@@ -1,6 +1,7 @@
 package memory
 
-// This file adds the user's earlier messages to the question of a recall.
+// A follow-up does not name its subject. After "Plan my trip to Porto", the question "What should I pack?" has no word of the
+// memories about that trip. So this file adds the user's earlier messages to the question of a recall.
 
 import (
 	"context"

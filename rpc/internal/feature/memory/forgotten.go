@@ -1,6 +1,8 @@
 package memory
 
-// This file writes the marker of a deleted memory, and finds the turns that markers mark.
+// Deleting a memory leaves the chat that stated it. After Ada deletes "Has asthma", recall would still return her message "I have
+// asthma". So the deletion writes a marker: a node whose lookup keys mark the turns that stated or repeat the fact. This file writes
+// markers, and finds those of a turn.
 
 import (
 	"maps"

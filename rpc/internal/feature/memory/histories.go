@@ -1,6 +1,7 @@
 package memory
 
-// This file deletes the history that MemoryGraphSession keeps for the OpenAI Agents SDK, with the last session of its key.
+// MemoryGraphSession keeps a history for the OpenAI Agents SDK as memories. Deleting the session "chat-17" would leave all its
+// messages there. So this file deletes a history with the last session of its key.
 
 import (
 	"context"

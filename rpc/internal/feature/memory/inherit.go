@@ -1,6 +1,7 @@
 package memory
 
-// This file decides what a memory takes over from the one that it replaces or supersedes.
+// An update seldom repeats whose a memory is. If a put replaces Ada's "Works at Initech" and sends only the new text, the memory would
+// leave her recalls and escape her erasure. This file decides what a memory takes over from the one that it replaces or supersedes.
 
 import (
 	"cmp"

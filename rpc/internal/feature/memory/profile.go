@@ -1,6 +1,7 @@
 package memory
 
-// This file has what the option `profile` changes in a recall.
+// A fact may matter without matching the question: "Is vegetarian" has no word of "Suggest a dinner". A profile therefore has a user's
+// memories whatever their relevance, as far as they fit. This file has what that option changes in a recall.
 
 import (
 	"slices"

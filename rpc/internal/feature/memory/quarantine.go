@@ -1,5 +1,8 @@
 package memory
 
+// A quarantined document is in more places than its node. If an application pasted a poisoned page into Ada's question, a recall of
+// the question would give it to a model again. This file applies quarantines to such messages, to resent answers, and to memories.
+
 import (
 	"cmp"
 	"context"

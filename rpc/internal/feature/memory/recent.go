@@ -1,6 +1,7 @@
 package memory
 
-// This file adds to a profile what the user has said since the last extraction.
+// Extraction lags behind a chat. Ada says "I moved to Porto" and opens a new chat a minute later, when no memory has that yet. So this
+// file adds to a profile what the user has said since the last extraction.
 
 import (
 	"slices"

@@ -1,6 +1,7 @@
 package memory
 
-// This file keeps an import from bringing back a memory that was deleted, forgotten or erased.
+// A file may be older than a deletion. Ada deletes "Has asthma" on Monday, and Tuesday's import of last week's export would bring it
+// back. So a memory that is deleted, forgotten or erased leaves lasting marks, and an import must be dated after them.
 
 import (
 	"time"

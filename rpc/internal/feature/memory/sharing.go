@@ -1,7 +1,7 @@
 package memory
 
-// This file records who wrote and read a store item, where its subject digests do not show that. Package ownership uses
-// this to decide who owns the item.
+// An erasure must not take a store item that others depend on. Ada's run writes a glossary and Bob's run reads it, but the item's
+// subject digests show only Ada. This file records the other writers and readers, from which package ownership decides whose it is.
 
 import (
 	"context"

@@ -1,6 +1,7 @@
 package memory
 
-// This file plans a user's request to forget.
+// A user may ask to forget in a chat. After Ada's "Forget where I live", no model may get the memory, her message "I live in Porto",
+// or the request itself. A model has read the request and may be wrong, so nothing is deleted. This file plans the markers instead.
 
 import (
 	"maps"

@@ -1,6 +1,7 @@
 package derived
 
-// This file decides which steps of Run include the deferrable consumers.
+// Each reader that waits starts a step, and small steps cost more for each node. If every step included the usage index, a steady
+// stream of recalls would wait for an index that it does not read. This file decides which steps include such deferrable consumers.
 
 import (
 	"slices"

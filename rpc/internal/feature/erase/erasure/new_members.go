@@ -1,5 +1,8 @@
 package erasure
 
+// A receipt covers the members of its time. If n3 is removed, Ada is erased, and n3 returns with its old disk, the cluster has her
+// bytes again. So this file has every member purge that the newest finished erasure does not list.
+
 import (
 	"context"
 	"errors"

@@ -1,5 +1,8 @@
 package erasure
 
+// A purge rewrites a member's store, so a backlog of a hundred erasures must not purge a hundred times. If three erasures wait for
+// the log indexes 10, 20 and 30, each member purges once, up to 30.
+
 import (
 	"maps"
 	"slices"
