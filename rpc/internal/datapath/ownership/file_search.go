@@ -15,7 +15,7 @@ import (
 	chat "github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
 
-// maxSampledChunks is how many chunks wait for the walk of their sessions that finds their nodes.
+// maxSampledChunks bounds the chunks that wait. Finding the node of a chunk takes a walk of its session, which they share.
 const maxSampledChunks = 256
 
 // hasFiles reports whether any subject has a file.
@@ -70,7 +70,7 @@ func (s *quoteScan) readSampledChunks() {
 	clear(s.sampledChunks)
 }
 
-// compareFiles gives the files of a record to the subjects whose record it is not.
+// compareFiles keeps a record for each subject whose file it has, unless it names a user or is that subject's own.
 func (s *quoteScan) compareFiles(n *pb.Node, in *session, read stored.Source, subjects []*quoteFinder) {
 	c := candidate{Node: n, session: in, moment: momentOf(n, in)}
 	subjects = slices.DeleteFunc(slices.Clone(subjects), func(q *quoteFinder) bool { return len(q.files.byID) == 0 || q.owns(c) })
@@ -164,8 +164,8 @@ func textsOf(read stored.Source, n *pb.Node) (texts []string, _ error) {
 	return texts, nil
 }
 
-// dropUploadsOf removes from some quotes of a session the uploads that go with its work: those of a trace that has no
-// other call or span.
+// dropUploadsOf removes from quotes the uploads that would be erased with work, a set of calls and spans in a session. Those
+// are the uploads of a trace that has no other call or span.
 func (q *quoteFinder) dropUploadsOf(s *session, work, quotes map[string]bool) {
 	gone := maps.Clone(work)
 	scoreFinder{q.finder}.addAttached(s, gone)

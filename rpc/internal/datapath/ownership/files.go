@@ -39,8 +39,8 @@ func isRare(f *file) bool { return !f.isCommon }
 // A fileSet has the files of one subject.
 type fileSet struct {
 	byID map[string]*file
-	// bySample has them by phrases of their id and their base64, whose two alphabets have the same letters. So the scan
-	// for phrases finds the records that may have a file, and only those are hashed.
+	// bySample has them by samples: phrases of their id and of their base64. So the scan for phrases finds the records that
+	// may have a file, and only those are hashed. Both alphabets of base64 give the same phrases.
 	bySample map[uint64][]*file
 }
 

@@ -68,7 +68,7 @@ func (s QuoteSearch) Run(ctx context.Context, st *txn.Snapshot, subjects ...*Fin
 		}
 		scan := newQuoteScan(s, st, limit/quoteShare)
 		err := scan.run(ctx, subjects[:count], sizes[:count], phrases)
-		if err != nil || scan.isLate {
+		if err != nil || scan.isPastDeadline {
 			return false, err
 		}
 		subjects, sizes = subjects[count:], sizes[count:]
@@ -93,7 +93,7 @@ type quoteScan struct {
 	sampledChunks map[string]*session
 	// quotesBytes is the memory of the subjects' quotes. isFull is true once it has no room for more.
 	quotesBytes, maxQuotesBytes int
-	isFull, isLate              bool
+	isFull, isPastDeadline      bool
 }
 
 func newQuoteScan(s QuoteSearch, st *txn.Snapshot, maxQuotesBytes int) *quoteScan {
@@ -107,10 +107,10 @@ func newQuoteScan(s QuoteSearch, st *txn.Snapshot, maxQuotesBytes int) *quoteSca
 	}
 }
 
-// run searches for some subjects, whose words may have some sizes. phrases is their sum.
+// run searches for some subjects. sizes has the capacity for the words of each, in phrases, and phrases is their sum.
 func (s *quoteScan) run(ctx context.Context, subjects []*Findings, sizes []int, phrases int) error {
 	release, err := s.reserve(ctx, phrases*phraseBytes+s.maxQuotesBytes)
-	if err != nil || s.isLate {
+	if err != nil || s.isPastDeadline {
 		return err
 	}
 	defer release()
@@ -121,10 +121,10 @@ func (s *quoteScan) run(ctx context.Context, subjects []*Findings, sizes []int, 
 	s.filter = newPhraseFilter(max(phrases, minFilterPhrases))
 	s.fillFilter()
 	if phrases > 0 {
-		first := s.readNearRecords(ctx)
+		alreadyRead := s.readNearRecords(ctx)
 		s.readArchives(ctx)
 		s.reader.ok(s.reader.st.Graph.EachNode(func(rec graph.NodeRecord, t pb.NodeType) bool {
-			return first[rec.Position] || s.readRecord(ctx, rec, t)
+			return alreadyRead[rec.Position] || s.readRecord(ctx, rec, t)
 		}))
 		s.readSampledChunks()
 	}
@@ -135,7 +135,7 @@ func (s *quoteScan) run(ctx context.Context, subjects []*Findings, sizes []int, 
 	return s.reader.err
 }
 
-// reserve waits for memory. If the deadline comes first, it sets s.isLate.
+// reserve waits for memory. If the deadline comes first, it sets s.isPastDeadline.
 func (s *quoteScan) reserve(ctx context.Context, bytes int) (release func(), err error) {
 	if s.Deadline.IsZero() {
 		return s.Memory.Reserve(ctx, s.reader.st.Tenant, bytes)
@@ -143,8 +143,8 @@ func (s *quoteScan) reserve(ctx context.Context, bytes int) (release func(), err
 	waiting, cancel := context.WithDeadline(ctx, s.Deadline)
 	defer cancel()
 	release, err = s.Memory.Reserve(waiting, s.reader.st.Tenant, bytes)
-	s.isLate = errors.Is(err, admission.ErrQueueFull) || errors.Is(err, context.DeadlineExceeded)
-	if s.isLate {
+	s.isPastDeadline = errors.Is(err, admission.ErrQueueFull) || errors.Is(err, context.DeadlineExceeded)
+	if s.isPastDeadline {
 		return nil, ctx.Err()
 	}
 	return release, err
@@ -166,12 +166,12 @@ func (s *quoteScan) fillFilter() {
 
 // mustStop reports whether the scan has failed or is out of time.
 func (s *quoteScan) mustStop(ctx context.Context) bool {
-	s.isLate = !s.Deadline.IsZero() && time.Now().After(s.Deadline)
-	return !s.reader.ok(ctx.Err()) || s.isLate
+	s.isPastDeadline = !s.Deadline.IsZero() && time.Now().After(s.Deadline)
+	return !s.reader.ok(ctx.Err()) || s.isPastDeadline
 }
 
-// readNearRecords begins a search that may stop early with the times near the subjects' messages, where most quotes are.
-// It returns the records that it has read.
+// readNearRecords reads the records near the times of the subjects' messages, where most quotes are, if the search may stop
+// early. It returns their positions.
 func (s *quoteScan) readNearRecords(ctx context.Context) map[graph.Position]bool {
 	if s.Deadline.IsZero() {
 		return nil
@@ -181,7 +181,7 @@ func (s *quoteScan) readNearRecords(ctx context.Context) map[graph.Position]bool
 	for _, q := range s.subjects {
 		last := int64(math.MinInt64)
 		for _, t := range q.times {
-			t = min(max(t, math.MinInt64+2*nearTime), math.MaxInt64-2*nearTime)
+			t = min(max(t, math.MinInt64+2*nearTime), math.MaxInt64-2*nearTime) // the bounds must not overflow
 			first := max(t-nearTime, last)
 			last = t + nearTime
 			for e, err := range view.Walk(graph.Walk{After: new(first + 1), Before: new(last), OldestFirst: true}) {
@@ -202,12 +202,12 @@ func (s *quoteScan) readNearRecords(ctx context.Context) map[graph.Position]bool
 
 // readRecord decodes a record only if it has a rare phrase, or is marked as a duplicate. It reports whether the scan goes on.
 func (s *quoteScan) readRecord(ctx context.Context, rec graph.NodeRecord, t pb.NodeType) bool {
-	hasEnded := s.reader.err != nil || s.isLate
+	hasEnded := s.reader.err != nil || s.isPastDeadline
 	if hasEnded || s.records%recordsPerCheck == 0 && s.mustStop(ctx) {
 		return false
 	}
 	s.records++
-	if s.records&(s.records-1) == 0 && s.records > recordsPerCheck { // drop the phrases that have become common
+	if s.records&(s.records-1) == 0 && s.records > recordsPerCheck { // at each power of two, drop the phrases that have become common
 		s.fillFilter()
 	}
 	if !s.hasWords[t] {
@@ -296,7 +296,7 @@ func (s *quoteScan) readArchives(ctx context.Context) {
 	}
 }
 
-// readArchive gives an archive to some subjects. Its answers come last, and all other members count as their input.
+// readArchive searches an archive for some subjects. It compares the answers last, because all other members count as their input.
 func (s *quoteScan) readArchive(state *logpb.ArchiveState, in *session, readers []*quoteFinder) error {
 	sent := map[uint64]bool{}
 	readersIn := func(member *pb.Node) []*quoteFinder {
@@ -323,11 +323,11 @@ func (s *quoteScan) readArchive(state *logpb.ArchiveState, in *session, readers 
 	return err
 }
 
-// readersOf returns the subjects for which the archive of a session is read. Those beyond their limit only count it.
+// readersOf returns the subjects for which the archive of a session is read. Beyond maxReadArchives, it counts as unsearched.
 func (s *quoteScan) readersOf(n stored.Node) (readers []*quoteFinder) {
 	for _, q := range s.subjects {
 		switch {
-		case !q.wroteNear(timeOf(n.Node)) || q.ByID[n.Id] != nil || len(s.sessionAt(n.Record.Position).users) > 0:
+		case !q.wroteNear(timeOf(n.Node)), q.ByID[n.Id] != nil, len(s.sessionAt(n.Record.Position).users) > 0:
 		case q.archivesRead == maxReadArchives:
 			q.Unsearched++
 		default:
@@ -354,7 +354,7 @@ func (s *quoteScan) subjectsIn(wire []byte) (subjects []*quoteFinder) {
 	return subjects
 }
 
-// compare gives the current record to some subjects, and to the one whose call it repeats.
+// compare keeps the current record for each subject that it quotes, and for the one whose call it duplicates.
 func (s *quoteScan) compare(c candidate, subjects []*quoteFinder) {
 	c.moment = momentOf(c.Node, c.session)
 	c.speaker, c.hasUser = s.speakerOf(c)
@@ -378,8 +378,8 @@ func (s *quoteScan) keepQuote(q *quoteFinder, c candidate, text letters, isSameC
 	}
 }
 
-// keep adds a quote. When the quotes fill their memory, they are decided by the records so far, which can only list more.
-// When the decided ones fill it too, further quotes count as unsearched.
+// keep adds a quote. When the quotes fill their memory, it decides them early to free their runs. That can list too many, but
+// misses none. When the decided ones fill the memory too, further quotes count as unsearched.
 func (s *quoteScan) keep(q *quoteFinder, found quote) {
 	if s.isFull {
 		q.Unsearched++

@@ -22,14 +22,8 @@ const QuoteReason = receipt.QuoteReason
 
 const besideQuoteReason = QuoteReason + " elsewhere in its trace"
 
-// A record quotes the subject if it has:
-//   - within nearTime, a whole message, minRun distinctive phrases in a row, or a whole part with a distinctive one;
-//   - at any time, two whole distinctive messages, or a mark as the duplicate of a call of the subject that is not all common;
-//   - if it names no user, a whole message of minRun phrases within sameDay, or of minLateRun distinctive ones later, or a rare [file].
-//
-// If the record or the message is undated, they are not within nearTime. They count as within sameDay only if the record
-// adds words of its own, as a request for a title does: a visitor who typed the same question adds none.
 const (
+	// minRun and minLateRun are the phrases in 24 and in 48 letters.
 	minRun     = 24 - phraseLength + 1
 	minLateRun = 48 - phraseLength + 1
 	// nearTime is how far from a message the calls are that an application makes for it.
@@ -90,7 +84,7 @@ type quote struct {
 	files   []*file
 	// exchange has the phrases of the prompt and the answer of a duplicate, if all of them are the subject's.
 	exchange run
-	// isCertain is true for any other duplicate, and if it had to be decided before all records were read.
+	// isCertain is true for a duplicate without an exchange, and for a quote that was decided before all records were read.
 	isCertain bool
 }
 
@@ -133,15 +127,11 @@ func (q *quoteFinder) read(c candidate, text letters, isSameCall bool) (quote, b
 	found.isWhole = isSameCall
 	found.addsWords = true
 	for at := q.filter.next(text, 0); at < text.phraseCount(); at = q.filter.next(text, at+1) {
-		var r run
-		for ; at < text.phraseCount(); at++ {
-			p := q.find(text.hashAt(at))
-			if p == nil {
-				break
-			}
+		r := q.runAt(text, at)
+		for _, p := range r {
 			q.countUse(p, c)
-			r = append(r, p)
 		}
+		at += len(r)
 		if len(r) > 0 && q.mayBeQuote(r, c.Type, own) {
 			found.runs = append(found.runs, slices.Clone(r))
 			found.isWhole = found.isWhole || q.hasWhole(r)
@@ -151,19 +141,26 @@ func (q *quoteFinder) read(c candidate, text letters, isSameCall bool) (quote, b
 	return found, q.isQuote(found)
 }
 
+// runAt returns the subject's phrases that a text has in a row from a letter on.
+func (q *quoteFinder) runAt(text letters, from int) (r run) {
+	for at := from; at < text.phraseCount(); at++ {
+		p := q.find(text.hashAt(at))
+		if p == nil {
+			break
+		}
+		r = append(r, p)
+	}
+	return r
+}
+
 // phrasesOf returns all phrases of some texts, or nil if one of them is too short or not the subject's.
 func (q *quoteFinder) phrasesOf(texts ...letters) (all run) {
 	for _, text := range texts {
-		if text.phraseCount() == 0 {
+		r := q.runAt(text, 0)
+		if len(r) == 0 || len(r) < text.phraseCount() {
 			return nil
 		}
-		for at := range text.phraseCount() {
-			p := q.find(text.hashAt(at))
-			if p == nil {
-				return nil
-			}
-			all = append(all, p)
-		}
+		all = append(all, r...)
 	}
 	return all
 }
@@ -208,10 +205,9 @@ func (q *quoteFinder) mayBeQuote(r run, kind pb.NodeType, own letters) bool {
 	if len(r) < minRun || !slices.ContainsFunc(r, func(p *phrase) bool { return !p.isOld }) {
 		return false
 	}
-	if kind != stored.PromptType || q.beginning[r[0].hash()] == nil {
-		return true
-	}
-	return own.phraseCount() <= len(r) || own.hashAt(0) != r[0].hash()
+	isLongerPrompt := kind == stored.PromptType && own.phraseCount() > len(r)
+	beginsAlike := isLongerPrompt && q.beginning[r[0].hash()] != nil && own.hashAt(0) == r[0].hash()
+	return !beginsAlike
 }
 
 // hasWhole reports whether a run has a whole message that is not common.
@@ -257,9 +253,15 @@ func (q *quoteFinder) count(r run, at moment) (rare, distinctive, near int) {
 	return rare, distinctive, near
 }
 
-// isQuote applies the rules above minRun.
+// isQuote reports whether a record quotes the subject. It does if it has:
+//   - within nearTime, a whole message, minRun distinctive phrases in a row, or a whole part with a distinctive one;
+//   - at any time, two whole distinctive messages, or a mark as the duplicate of a call of the subject that is not all common;
+//   - if it names no user, a whole message of minRun phrases within sameDay, or of minLateRun distinctive ones later, or a rare [file].
+//
+// If the record or the message is undated, they are not within nearTime. They count as within sameDay only if the record
+// adds words of its own, as a request for a title does: a visitor who typed the same question adds none.
 func (q *quoteFinder) isQuote(found quote) bool {
-	whole := map[*phrase]bool{}
+	wholeMessages := map[*phrase]bool{} // by their first phrase
 	for _, r := range found.runs {
 		if _, _, near := q.count(r, found.moment); near >= minRun {
 			return true
@@ -277,12 +279,12 @@ func (q *quoteFinder) isQuote(found quote) bool {
 				return true
 			}
 			if distinctive >= minRun {
-				whole[part[0]] = true
+				wholeMessages[part[0]] = true
 			}
 		}
 	}
 	rareInExchange, _, _ := q.count(found.exchange, found.moment)
-	return len(whole) > 1 || rareInExchange > 0 || found.isCertain || slices.ContainsFunc(found.files, isRare)
+	return len(wholeMessages) > 1 || rareInExchange > 0 || found.isCertain || slices.ContainsFunc(found.files, isRare)
 }
 
 // decideQuotes drops the records that are no quotes any more, and the runs of the others.
@@ -306,10 +308,10 @@ func (q *quoteFinder) list() {
 		case q.ByID[found.id] != nil || !q.isQuote(found):
 		case found.kind == stored.ScoreType && found.sessionID != "":
 			q.listScore(found.id, q.session(found.sessionID))
-		case q.ByID[found.sessionID] != nil:
+		case q.ByID[found.sessionID] != nil: // the finding about its session covers it
 		case found.sessionID == "":
-			isTenants := stored.KindOf(found.kind).Subjects == stored.NoSubjects
-			q.add(Finding{ID: found.id, Type: found.kind, Action: Review, Reason: QuoteReason, Shared: isTenants})
+			belongsToTenant := stored.KindOf(found.kind).Subjects == stored.NoSubjects
+			q.add(Finding{ID: found.id, Type: found.kind, Action: Review, Reason: QuoteReason, Shared: belongsToTenant})
 		default:
 			insert(bySession, found.sessionID, found.id)
 			listsTraces[found.sessionID] = listsTraces[found.sessionID] || !found.hasUser || found.isWhole
@@ -330,8 +332,8 @@ func (q *quoteFinder) listScore(id string, s *session) {
 	}
 }
 
-// listMembers lists the calls and spans of a session that have some quotes. If their removal would leave one, also in an
-// archive, it lists the session.
+// listMembers lists the calls and spans of a session that have some quotes. It lists the session instead if removing them
+// would leave a quote, or if it has an archive.
 func (q *quoteFinder) listMembers(s *session, quotes map[string]bool, listsTraces bool) {
 	work := q.quotingWork(s, quotes, listsTraces)
 	ids := map[string]bool{}
@@ -358,7 +360,7 @@ func (q *quoteFinder) listMembers(s *session, quotes map[string]bool, listsTrace
 }
 
 // quotingWork returns the calls and spans of a session that have some quotes. If a trace has such a call, and no call with
-// another prompt, all of it was made for the same words. Its other members, such as tool runs, then count too, with listsTraces.
+// another prompt, all of it was made for the same words. With listsTraces, it then also returns the rest, such as tool runs.
 func (q *quoteFinder) quotingWork(s *session, quotes map[string]bool, listsTraces bool) (work []Finding) {
 	readers, err := record.Readers(q.st, s.id, quotes)
 	q.ok(err)

@@ -59,13 +59,14 @@ func (f *finder) decide(n stored.Node) {
 	o := cmp.Or(graph.OriginOf(n.Node), &pb.Origin{})
 	found := Finding{ID: n.Id, Type: n.Type, Action: Erase}
 	existed := !f.isLater(n.Record.Created)
+	isMarked := func(id string) bool { return existed && f.Marks[string(RecordMark(id))] }
 	source := slices.IndexFunc(o.SourceIds, func(id string) bool {
 		isErasedRecord := f.erases(id) && f.ByID[id].Type != stored.SessionType
-		return isErasedRecord || existed && f.Marks[string(RecordMark(id))]
+		return isErasedRecord || isMarked(id)
 	})
 	isMarkerOfErased := n.Type == stored.ForgottenType && (source >= 0 || f.isDerived(n, o))
 	switch {
-	case existed && (f.Marks[string(RecordMark(n.Id))] || f.isNamed(o.Metadata, f.originals(n.Node)...)):
+	case isMarked(n.Id), existed && f.isNamed(o.Metadata, f.originals(n.Node)...):
 		found.Reason = "names the subject"
 	case isMarkerOfErased && f.keepsMarker(n.Node):
 		return
@@ -73,7 +74,7 @@ func (f *finder) decide(n stored.Node) {
 		found.Reason = "derives from a record of the subject"
 		found.SourceID = o.SourceIds[source]
 		found.Shared = f.ByID[found.SourceID] != nil && f.ByID[found.SourceID].Shared
-	case source < 0 && !f.isDerived(n, o) || f.isOfOthersSpan(n.Node, o):
+	case source < 0 && !f.isDerived(n, o), f.isOfOthersSpan(n.Node, o):
 		return
 	case stored.IsStoreItem(n.Node) && (f.Shared[n.Id] || f.isShared(n.Node)):
 		found.Reason = "a run of the subject wrote this store item, but others wrote or read it too"

@@ -52,8 +52,9 @@ func (f scoreFinder) addAttached(s *session, copies map[string]bool) {
 	}
 	for n := range f.members(s, stored.ScoreType, stored.MediaType) {
 		score := n.Recording.GetScore()
-		isStaying, isKnown := stays[target{cmp.Or(score.GetTraceId(), recorded.MemberOf(n).TraceID), score.GetSpanId()}]
-		if copies[score.GetResponseId()] || isKnown && !isStaying {
+		trace := cmp.Or(score.GetTraceId(), recorded.MemberOf(n).TraceID)
+		targetStays, isInSession := stays[target{trace, score.GetSpanId()}]
+		if copies[score.GetResponseId()] || isInSession && !targetStays {
 			copies[n.Id] = true
 		}
 	}
@@ -79,10 +80,7 @@ func (f scoreFinder) decideRemaining() {
 }
 
 func (f scoreFinder) decideScore(n stored.Node) {
-	if seeded.ScoreOutlivesCall {
-		return
-	}
-	if f.ByID[n.Id] != nil || f.erases(n.SessionId) {
+	if seeded.ScoreOutlivesCall || f.ByID[n.Id] != nil || f.erases(n.SessionId) {
 		return
 	}
 	score := n.Recording.GetScore()
@@ -118,7 +116,7 @@ func (f scoreFinder) listConversationScores(s *session) {
 }
 
 // isOfConversation reports whether the target of a score in a session is that session.
-func isOfConversation(s *pb.StoredScore) bool { return s.ResponseId+s.CallId+s.TraceId == "" }
+func isOfConversation(s *pb.StoredScore) bool { return cmp.Or(s.ResponseId, s.CallId, s.TraceId) == "" }
 
 // judgedResponse returns the answer that a judge has read, or "". Its score targets the trace or the session, and names the
 // answer only in its metadata.

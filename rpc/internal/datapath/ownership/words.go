@@ -19,7 +19,7 @@ const (
 	phraseBytes = 16 + 2*filterBytes
 	// phrasesPerMessage is the memory of a message itself, in phrases.
 	phrasesPerMessage = 8
-	// A full table is compacted only if one in compactShare of it is new, because that sorts all of it.
+	// A compaction sorts all phrases, so it waits until 1/compactShare of the capacity is new.
 	compactShare = 16
 )
 
@@ -118,7 +118,7 @@ func (f *finder) eachMessage(visit func(*pb.Node, *session)) {
 				for n := range f.members(s, t) {
 					visit(n.Node, s)
 				}
-			} else if t == stored.PromptType {
+			} else if t == stored.PromptType { // an archive is read only once
 				f.eachMember(s, func(n stored.Node) {
 					if slices.Contains(types, n.Type) {
 						visit(n.Node, s)
@@ -209,7 +209,8 @@ func (w *words) addMessage(m message, text letters) bool {
 		return true
 	}
 	room := cap(w.phrases) - (len(w.messages)+1)*phrasesPerMessage - m.phraseCount
-	if len(w.phrases) > room && len(w.phrases)-w.compacted > cap(w.phrases)/compactShare {
+	isWorthCompacting := len(w.phrases)-w.compacted > cap(w.phrases)/compactShare
+	if len(w.phrases) > room && isWorthCompacting {
 		w.compact()
 	}
 	if len(w.phrases) > room {

@@ -19,7 +19,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
 
-// maxDecided bounds the ids that a receipt has of the erased records of a list, and of the kept ones.
+// maxDecided bounds each of the two lists of ids in the receipt of a decision: the erased records, and the kept ones.
 const maxDecided = 5000
 
 // planFinish selects the records of a decision. A dry run reports in its verdicts what the erasure would refuse.
@@ -92,19 +92,19 @@ func (p *erasurePlan) decideList(st *txn.Snapshot, d *pb.ErasureDecision, isDryR
 
 // listToDecide returns the list of an incomplete erasure.
 func (t tenantErasures) listToDecide(name string, isDryRun bool) (list, error) {
-	e, shown := t.byName[name], t.incomplete()[name]
+	e, waiting := t.byName[name], t.incomplete()[name]
 	refusal := &graph.Error{Kind: graph.Precondition, Reason: "NOT_INCOMPLETE", ResourceType: "erasure", ResourceName: name}
 	switch finisher := t.finishers[name]; {
-	case e == nil && shown == nil:
+	case e == nil && waiting == nil:
 		return nil, erasureNotFound(name)
-	case shown == nil && finisher != nil:
+	case waiting == nil && finisher != nil:
 		refusal.Message = fmt.Sprintf("erasure %s has been finished by erasure %s, whose decision is final", name, finisher.Name)
 		return nil, refusal
-	case shown == nil:
+	case waiting == nil:
 		refusal.Message = fmt.Sprintf("erasure %s is %s, so it has no list to decide", name, erasureOf(e, nil).State)
 		return nil, refusal
-	case shown.Awaits != "": // a repeated request must not decide a list that its sender has not seen
-		refusal.Message = fmt.Sprintf("the list of erasure %s is decided, but erasure %s has listed records again: finish that one", name, shown.Awaits)
+	case waiting.Awaits != "": // a repeated request must not decide a list that its sender has not seen
+		refusal.Message = fmt.Sprintf("the list of erasure %s is decided, but erasure %s has listed records again: finish that one", name, waiting.Awaits)
 		return nil, refusal
 	case finisher != nil && !isDryRun:
 		refusal.Message = fmt.Sprintf("erasure %s is already being finished by erasure %s", name, finisher.Name)
@@ -169,7 +169,8 @@ func refusalOf(st *txn.Snapshot, v verdict) error {
 		return checkNoHold(st, v.holder.Record.Position)
 	}
 	k := stored.KindOf(v.holder.Type)
-	if k.Subjects == stored.OwnAndSources || k.Owner == stored.Shared && v.holder.Recording.GetPromptVersion() == nil {
+	isManagedPrompt := v.holder.Recording.GetPromptVersion() != nil
+	if k.Subjects == stored.OwnAndSources || k.Owner == stored.Shared && !isManagedPrompt {
 		return nil
 	}
 	return &graph.Error{Kind: graph.Precondition, ResourceType: "node", ResourceName: v.Id, Message: fmt.Sprintf(

@@ -20,7 +20,7 @@ import (
 // incomplete is the state of an erasure that has ended, and whose list is not decided.
 const incomplete = "incomplete"
 
-// finishersIn returns the erasures that finish another, by the name of that.
+// finishersIn returns the erasures that finish another, by the name of the one that each finishes.
 func finishersIn(all []*logpb.Erasure) map[string]*logpb.Erasure {
 	finishers := map[string]*logpb.Erasure{}
 	for _, e := range all {
@@ -31,7 +31,7 @@ func finishersIn(all []*logpb.Erasure) map[string]*logpb.Erasure {
 	return finishers
 }
 
-// hasField reports whether a draft or a receipt may have a field, without decoding its megabyte.
+// hasField reports whether a draft or a receipt may have a field. It avoids decoding them, since each may have a megabyte.
 func hasField(e *logpb.Erasure, name string) bool {
 	return bytes.Contains(e.Receipt, []byte(`"`+name+`":`))
 }
@@ -73,13 +73,13 @@ func (t tenantErasures) undecided() map[string]*pb.Erasure {
 	return found
 }
 
-// incomplete returns the erasures that are undecided, and those that these finish.
+// incomplete returns the undecided erasures, and the earlier ones that await their decision.
 func (t tenantErasures) incomplete() map[string]*pb.Erasure {
 	undecided := t.undecided()
 	found := maps.Clone(undecided)
-	for last, open := range undecided {
-		for _, name := range t.finishedBy(last) {
-			shown := &pb.Erasure{ErasureId: name, StartedAt: open.StartedAt, FinishedAt: open.FinishedAt}
+	for _, awaited := range undecided {
+		for _, name := range t.finishedBy(awaited.ErasureId) {
+			shown := &pb.Erasure{ErasureId: name, StartedAt: awaited.StartedAt, FinishedAt: awaited.FinishedAt}
 			if e := t.byName[name]; e != nil {
 				shown = erasureOf(e, nil)
 			}
@@ -87,28 +87,28 @@ func (t tenantErasures) incomplete() map[string]*pb.Erasure {
 				continue
 			}
 			shown.State = incomplete
-			shown.Undecided = open.Undecided
-			shown.Awaits = last
+			shown.Undecided = awaited.Undecided
+			shown.Awaits = awaited.ErasureId
 			found[name] = shown
 		}
 	}
 	return found
 }
 
-// finishedBy returns the erasures that one finishes, directly or not, as far as the cluster knows them.
+// finishedBy returns the earlier erasures that the named one finishes, directly or not, as far as the cluster knows them.
 func (t tenantErasures) finishedBy(name string) (earlier []string) {
 	for t.byName[name] != nil {
 		d := erasure.DraftOf(t.byName[name]).Decision
 		if d.Finishes == "" {
 			return earlier
 		}
-		if len(d.AlsoFinishes) > 0 {
+		if len(d.AlsoFinishes) > 0 { // it names the rest of the chain
 			return slices.Concat(earlier, d.Earlier())
 		}
 		name = d.Finishes
 		earlier = append(earlier, name)
 	}
-	if nodes := t.lists[name]; nodes != nil {
+	if nodes := t.lists[name]; nodes != nil { // it was evicted, but its list names the rest
 		earlier = append(earlier, nodes[0].Recording.GetUndecided().GetEarlierErasureIds()...)
 	}
 	return earlier

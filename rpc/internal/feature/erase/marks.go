@@ -23,14 +23,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
 
-// Limits of the marks of one erasure. With its session ids they fit into a receipt.
 const (
+	// These bound the marks of one erasure. With its session ids they fit into a receipt.
 	maxCallMarks   = 40_000
 	maxMemoryMarks = 10_000
+	// maxLateMarks bounds the other ids that one erasure marks. Each mark is a write.
+	maxLateMarks = 10_000
 )
-
-// maxLateMarks bounds the other ids that one erasure marks. Each mark is a write.
-const maxLateMarks = 10_000
 
 func marksIn(list []byte) [][]byte { return slices.Collect(slices.Chunk(list, recorded.MarkBytes)) }
 
@@ -153,11 +152,8 @@ func (p replayPlan) wasMerged(st *txn.Snapshot, found stored.Node, isErased func
 // addMerged adds the sessions that were merged into one of the receipt's sessions after the backup was taken. An erased
 // call whose session also has calls that stay is added to the draft's tasks instead.
 func (p replayPlan) addMerged(st *txn.Snapshot) error {
-	erased := map[string]bool{}
+	erased := p.sessionIDs()
 	marks := markSet(slices.Concat(p.draft.CallDigests, p.draft.LateDigests))
-	for _, s := range p.Sessions {
-		erased[s.Id] = true
-	}
 	isErased := func(n *pb.Node) bool {
 		return marks[string(recorded.SpanMark(n))] || marks[string(recorded.NodeMark(n.Id))]
 	}

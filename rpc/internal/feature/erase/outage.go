@@ -35,7 +35,7 @@ const (
 type archiveReads struct {
 	service *Service
 	isBrief bool
-	// outage is the failure that a retry may not have, and unread lists the sessions that it affects.
+	// outage is a failure that may pass, and unread lists the sessions that it affects.
 	outage error
 	unread []string
 	// anyLost is true if an archive will never be read.
@@ -45,7 +45,7 @@ type archiveReads struct {
 func (r *archiveReads) reader(ctx context.Context) func(*logpb.ArchiveState, func(*pb.Node)) error {
 	return func(state *logpb.ArchiveState, visit func(*pb.Node)) error {
 		if r.outage == nil {
-			if err := r.read(ctx, state, visit); r.outage == nil {
+			if err := r.read(ctx, state, visit); r.outage == nil { // the archive was read, or is lost
 				return err
 			}
 		}
@@ -107,7 +107,8 @@ func (p *erasurePlan) resume(st *txn.Snapshot, before *logpb.Erasure, earlier er
 	listed.addListed(p.toReview, false)
 	for _, r := range earlier.ToReview {
 		if !r.IsUnread() {
-			if p.findings.ByID[r.ID] == nil && listed[r.ID] == nil && !r.IsQuote() {
+			wasFoundAgain := p.findings.ByID[r.ID] != nil || listed[r.ID] != nil
+			if !wasFoundAgain && !r.IsQuote() { // keepListed has listed the quotes
 				p.addToReview(r)
 			}
 			continue
@@ -168,7 +169,9 @@ func (e Graph) ProbeArchives(ctx context.Context, of *logpb.Erasure) error {
 // DeleteLive deletes the sessions and records of an erasure that need no vault. It reports whether it has deleted all:
 // while a session is under a legal hold, that session and the records outside sessions stay.
 func (e Graph) DeleteLive(ctx context.Context, of *logpb.Erasure) (bool, error) {
-	if _, noVault := e.service.Archiver(); of.WholeTenant || noVault != nil && !erasure.DraftOf(of).AwaitsArchives() {
+	_, noVault := e.service.Archiver()
+	usesVault := noVault == nil || erasure.DraftOf(of).AwaitsArchives()
+	if of.WholeTenant || !usesVault {
 		return true, nil // no later step can hang
 	}
 	a, tenant := e.remover(), graph.Tenant(of.OfTenant)

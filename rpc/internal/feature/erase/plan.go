@@ -48,7 +48,7 @@ type erasurePlan struct {
 	findings *ownership.Findings
 	// toReview and nearMisses have all that this pass has added to those lists of the draft, which are bounded.
 	toReview, nearMisses []receipt.ListedRecord
-	// verdicts are those of an erasure that finishes another. deferred has the records that it has no room to erase.
+	// Only a decision has verdicts. deferred has the records that it erases beyond maxDecided, which are listed again.
 	verdicts []verdict
 	deferred list
 	// stoppedEarly is true if the search for quotes of a dry run reached its deadline.
@@ -130,6 +130,14 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, s ownership.Subject, key, val
 		return refusal
 	}
 	return nil
+}
+
+func (p *erasurePlan) sessionIDs() map[string]bool {
+	ids := map[string]bool{}
+	for _, s := range p.Sessions {
+		ids[s.Id] = true
+	}
+	return ids
 }
 
 func (p *erasurePlan) isEmpty() bool { return len(p.Sessions) == 0 && p.Memories == 0 && !p.AllDeleted }

@@ -40,10 +40,7 @@ func (a *Service) eraseRacing(ctx context.Context, p *erasurePlan) error {
 
 // racingSessions returns the subject's sessions that the plan lacks, and that have a report dated before the erasure.
 func (p *erasurePlan) racingSessions(st *txn.Snapshot) (ids []string, _ error) {
-	planned := map[string]bool{}
-	for _, s := range p.Sessions {
-		planned[s.Id] = true
-	}
+	planned := p.sessionIDs()
 	source, err := ownership.Open(st)
 	if err != nil {
 		return nil, err

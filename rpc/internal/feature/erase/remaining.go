@@ -1,8 +1,8 @@
 package erase
 
-// What a model may get of a turn often depends on other calls. If an operator erases single calls from Bob's chat, two things
-// would return to his recall: the prompt "Review: I moved to Berlin" of a tool whose caller is gone, and the resent copy of an
-// answer whose original showed that it was given a private text. So a decision first marks such turns.
+// Recall withholds some turns only because of another call. A tool's prompt "Review: I moved to Berlin" is not Bob's message, which
+// only its caller shows. A resent answer may repeat a private text, which only its original shows. If an operator erases that
+// caller or that original from Bob's chat, the turn would return to his recall. So a decision first marks such turns.
 
 import (
 	"context"

@@ -79,11 +79,8 @@ func subjectOf(e *logpb.Erasure, draft erasure.Draft) ownership.Subject {
 			return namesSubject(e, &draft, metadata, digests)
 		},
 	}
-	switch draft.Kind() {
-	case erasure.Finish, erasure.Replay:
-		s.InfersNoOwner = true
-	case erasure.Request, erasure.Late:
-	}
+	kind := draft.Kind()
+	s.InfersNoOwner = kind == erasure.Finish || kind == erasure.Replay
 	for _, session := range e.Sessions {
 		s.Sessions = append(s.Sessions, session.Id)
 		if isSubject(e, &draft, "session "+session.Id) {
@@ -125,10 +122,7 @@ func (p *erasurePlan) addOwned(st *txn.Snapshot, s ownership.Subject) (err error
 	if err != nil {
 		return err
 	}
-	planned := map[string]bool{}
-	for _, session := range p.Sessions {
-		planned[session.Id] = true
-	}
+	planned := p.sessionIDs()
 	p.draft.IncludeShared = s.IncludeShared
 	earlier := p.draft.ToReview
 	p.toReview = nil

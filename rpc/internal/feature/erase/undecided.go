@@ -30,7 +30,7 @@ func isGap(r *pb.UndecidedRecord) bool { return r.Kind == receipt.GapKind }
 
 func (l list) add(r *pb.UndecidedRecord) { l[r.Id] = merged(l[r.Id], r) }
 
-// merged returns the one entry about a record, of which known may be nil. A near miss that is also listed for review, as
+// merged joins two entries about one record. known may be nil. A near miss that is also listed for review, as
 // when it quotes the subject, has both reasons. It stays a near miss, which erase_unnamed keeps.
 func merged(known, added *pb.UndecidedRecord) *pb.UndecidedRecord {
 	switch {
@@ -38,7 +38,7 @@ func merged(known, added *pb.UndecidedRecord) *pb.UndecidedRecord {
 		return added
 	case !known.NearMiss && !added.NearMiss:
 		return known
-	case !known.NearMiss:
+	case !known.NearMiss: // the near miss comes first
 		known, added = added, known
 	}
 	both := proto.CloneOf(known)
@@ -147,7 +147,9 @@ func (a remover) storeList(ctx context.Context, p *erasurePlan, l list) error {
 
 // storeOverflow stores the list early if the draft of a plan has no room for all of it. earlier is the previous draft.
 func (a remover) storeOverflow(ctx context.Context, p *erasurePlan, earlier erasure.Draft) error {
-	if p.draft.ToReviewCount <= int64(len(p.draft.ToReview)) && p.draft.NearMissCount <= int64(len(p.draft.NearMisses)) {
+	listsAllToReview := p.draft.ToReviewCount <= int64(len(p.draft.ToReview))
+	listsAllNearMisses := p.draft.NearMissCount <= int64(len(p.draft.NearMisses))
+	if listsAllToReview && listsAllNearMisses {
 		return nil
 	}
 	l := list{}
@@ -156,7 +158,7 @@ func (a remover) storeOverflow(ctx context.Context, p *erasurePlan, earlier eras
 	return a.storeList(ctx, p, l)
 }
 
-// deleteList deletes the stored list of an erasure in the tenant of another.
+// deleteList deletes the stored list of the named erasure, if there is one. inTenantOf only selects the tenant.
 func (a remover) deleteList(ctx context.Context, inTenantOf *logpb.Erasure, name string) error {
 	if name == "" {
 		return nil

@@ -1,9 +1,8 @@
 package memory
 
-// A deletion cannot search an archived chat, and finds the chats that carry it on by the keys of its answers. An imported
-// chat has no such keys. Ada's file has "I have asthma" and "Is running bad for my asthma?", and she goes on live with that
-// history. The imported chat is archived, and then the fact is deleted. So the deletion also marks the turns so far of every
-// chat that begins with a copy of her statement.
+// Ada's imported chat has "I have asthma" and "Is running bad for my asthma?", and a live chat resends both as its history. The
+// import is archived, and then the fact is deleted. The deletion cannot search the archive, and an imported answer has no key that
+// leads to its copies. So the deletion also marks the turns so far of every chat that begins with a copy of her statement.
 
 import (
 	"maps"

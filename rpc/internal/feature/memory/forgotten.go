@@ -75,10 +75,9 @@ type turnCache struct {
 	// laterAnswers has the ids of the answers that withdrawals have marked. earlierValues counts their superseded memories.
 	laterAnswers  map[string]bool
 	earlierValues int
-	// reachedFrom caches the method of that name.
+	// These cache reachedFrom with readersOfArchived, and promptsByText.
 	reachedFrom map[string][]string
-	// byText caches promptsByText.
-	byText map[string][]datedPrompt
+	byText      map[string][]datedPrompt
 	// copies also reads archived nodes.
 	copies *recorded.Copies
 }
@@ -169,8 +168,8 @@ func statementOf(m *pb.Memory) string {
 	return PlainQuery(clip(text, 2*snippetChars))
 }
 
-// isPreviousAnswer reports whether a source of a memory, which answers the given prompt if any, is the answer before
-// the message that a fact was extracted from. It did not state the fact, and may be about something else.
+// isPreviousAnswer reports whether a source is the answer before the message from which a fact was extracted. It did not state
+// the fact, and may be about something else. promptID is the prompt that the source answers, or "" if it is no answer.
 func isPreviousAnswer(m *pb.Memory, promptID string) bool {
 	return promptID != "" && m.Metadata[stored.ExtractedByMetadata] != ""
 }
@@ -247,22 +246,17 @@ func (p *planner) statementKeys(n *pb.Node) [][]byte {
 
 // addMarker plans as many markers of a memory as the keys of its turns need.
 func (p *planner) addMarker(n *pb.Node, keys [][]byte) {
-	for part := range slices.Chunk(firstDistinct(keys, len(keys)), graph.MaxForgottenKeys) {
-		p.createMarker(n, part)
-	}
-}
-
-func (p *planner) createMarker(n *pb.Node, keys [][]byte) {
 	m := stored.Memory(n)
-	users := maps.Clone(m.Metadata) // any other entry may hold the fact
-	maps.DeleteFunc(users, func(key, _ string) bool { return !slices.Contains(subject.UserKeys(), key) })
-	marker := &pb.Node{Id: txn.NewID(), Type: stored.ForgottenType, Recording: &pb.Recording{
-		Kind:           &pb.Recording_Forgotten{Forgotten: &pb.Forgotten{Keys: keys}},
-		Origin:         &pb.Origin{SessionIds: m.SessionIds, SourceIds: m.SourceIds, Metadata: users},
-		SubjectDigests: slices.Concat(n.Recording.SubjectDigests, p.Snap.Digester().Dropped(stored.SuccessorMetadata(m), users)),
-	}}
-	subject.AddNames(marker, n.Recording.Ownership.GetUsers())
-	p.Append(txn.Create(marker))
+	for part := range slices.Chunk(firstDistinct(keys, len(keys)), graph.MaxForgottenKeys) {
+		users := userEntries(m.Metadata) // any other entry may hold the fact
+		marker := &pb.Node{Id: txn.NewID(), Type: stored.ForgottenType, Recording: &pb.Recording{
+			Kind:           &pb.Recording_Forgotten{Forgotten: &pb.Forgotten{Keys: part}},
+			Origin:         &pb.Origin{SessionIds: m.SessionIds, SourceIds: m.SourceIds, Metadata: users},
+			SubjectDigests: slices.Concat(n.Recording.SubjectDigests, p.Snap.Digester().Dropped(stored.SuccessorMetadata(m), users)),
+		}}
+		subject.AddNames(marker, n.Recording.Ownership.GetUsers())
+		p.Append(txn.Create(marker))
+	}
 }
 
 // sessionsAround returns the sessions that a memory came from, and then those that recalled it.
@@ -297,7 +291,7 @@ func (p *planner) appendReaders(ids []string, recalledID string) []string {
 // A searchedChat is a session in which turns may repeat a memory.
 type searchedChat struct {
 	stored.Node
-	// marksTexts is false if an erasure of the session's user would not find the digests in the memory's marker.
+	// marksTexts is false if its turns are marked by id, because an erasure of its user would not find their digests in the marker.
 	marksTexts bool
 }
 
@@ -316,10 +310,11 @@ func (p *planner) chatToSearch(id string, m *pb.Memory, users subject.Users) (_ 
 	if !p.OK(err) || session.Node == nil {
 		return searchedChat{}, false
 	}
-	sessionUsers, err := usersOf(p.Snap, session.Node)
+	sessionUsers := p.usersOf(session.Node)
 	isOrigin := slices.Contains(m.SessionIds, id)
 	bothHaveUsers := len(users) > 0 && len(sessionUsers) > 0
-	return searchedChat{session, isOrigin || bothHaveUsers}, p.OK(err) && (isOrigin || !users.Differ(sessionUsers))
+	isOfOtherUser := !isOrigin && users.Differ(sessionUsers)
+	return searchedChat{Node: session, marksTexts: isOrigin || bothHaveUsers}, p.Err == nil && !isOfOtherUser
 }
 
 func (p *planner) isArchived(chat searchedChat) bool {
@@ -338,21 +333,20 @@ func (p *planner) repeatsOf(n *pb.Node, sessions []string) [][]byte {
 func (p *planner) repeatsThatPass(n *pb.Node, sessions []string, passes func(search.Terms) bool) (keys [][]byte) {
 	m := stored.Memory(n)
 	overlap := overlapWith(m)
-	users, err := usersOf(p.Snap, n)
-	p.OK(err)
+	users := p.usersOf(n)
 	for _, id := range sessions {
 		chat, ok := p.chatToSearch(id, m, users)
 		if !ok {
 			continue
 		}
-		needed := 0.5
+		minOverlap := 0.5
 		if slices.Contains(m.SourceIds, id) && !stored.IsStoreItem(n) {
-			needed = 0
+			minOverlap = 0
 			if p.isArchived(chat) {
 				keys = append(keys, idKey(id))
 			}
 		}
-		hasEnough := func(text search.Terms) bool { return overlap(text) > needed && passes(text) }
+		hasEnough := func(text search.Terms) bool { return overlap(text) > minOverlap && passes(text) }
 		for _, turn := range p.turnsOf(chat.Node) {
 			if turn.repeats(m, hasEnough) && p.turns.mark(turn.id) {
 				keys = append(keys, chat.keyOf(turn))
@@ -360,6 +354,12 @@ func (p *planner) repeatsThatPass(n *pb.Node, sessions []string, passes func(sea
 		}
 	}
 	return keys
+}
+
+func (p *planner) usersOf(n *pb.Node) subject.Users {
+	users, err := usersOf(p.Snap, n)
+	p.OK(err)
+	return users
 }
 
 // usersOf returns the users of a session, or of a record and the sessions that it derives from.

@@ -43,7 +43,7 @@ type Part struct {
 	Path, String string
 }
 
-// letters has those of the path too, so that a string is also found once it has become a name.
+// letters includes the letters of the path, so that a string is also found once it has become a name.
 func (p Part) letters() string { return search.Letters(p.Path + p.String) }
 
 // partsOf returns the parts of a memory. A text is one part.
@@ -119,7 +119,7 @@ func forgottenStrings(m *pb.Memory) (list []string) {
 	return nil
 }
 
-// keepForgottenStrings sets the list of a memory to those strings that its value has, of its own list and of more.
+// keepForgottenStrings adds more strings to the list of a memory, and removes from the list those that its value no longer has.
 func keepForgottenStrings(m *pb.Memory, more ...[]string) {
 	list := slices.Concat(forgottenStrings(m), slices.Concat(more...))
 	if len(list) == 0 && !stored.HasForgottenStrings(m) {

@@ -28,11 +28,14 @@ type givenItem struct {
 // A consequence is the verdict that the end of an item passes to answers.
 type consequence struct {
 	verdict
-	// words limits it to the answers that have a meaningful word of this text. If it is empty, all answers get the verdict.
+	// words limits it to the answers that have a meaningful word of this text. With anyText, all answers get the verdict.
 	words string
 }
 
-// withholding returns the consequence that withholds the answers which repeat a text, or all if the text is unknown.
+// anyText stands for a text that is unknown, or that an answer may repeat in any words.
+const anyText = ""
+
+// withholding returns the consequence that withholds the answers which repeat a text, or all for anyText.
 func withholding(words string) []consequence {
 	return []consequence{{verdict{isWithheld: true}, words}}
 }
@@ -41,7 +44,7 @@ func withholding(words string) []consequence {
 func (r *rule) judgeGiven(answer *pb.Node, terms func() search.Terms) (v verdict) {
 	for _, item := range r.givenTo(answer) {
 		for _, c := range r.consequencesOf(item, answer) {
-			if c.words == "" || search.SharesWord(PlainQuery(c.words), terms()) {
+			if c.words == anyText || search.SharesWord(PlainQuery(c.words), terms()) {
 				v = v.and(c.verdict)
 			}
 		}
@@ -100,20 +103,20 @@ func (r *rule) givenText(item givenItem) string {
 	return strings.TrimSpace(text[link.Start:link.End])
 }
 
-// consequencesOf returns nothing for an item that still holds as the call of an answer was given it.
+// consequencesOf returns what an answer takes from an item that its call was given: nothing, if the item still holds unchanged.
 func (r *rule) consequencesOf(item givenItem, answer *pb.Node) []consequence {
 	n := r.nodes.Node(item.id)
 	switch {
 	case stored.Memory(n) != nil:
 		return r.consequencesOfMemory(n, item, answer)
 	case n != nil && r.gaveArchivedDocument(n, answer):
-		return withholding("")
+		return withholding(anyText)
 	case n != nil:
 		return r.consequencesOfTurn(n)
 	case r.hasExpired(item):
 		return withholding(r.givenText(item))
 	default: // it was deleted or archived, or that cannot be ruled out
-		return withholding("")
+		return withholding(anyText)
 	}
 }
 
@@ -126,7 +129,7 @@ func (r *rule) gaveArchivedDocument(message, answer *pb.Node) bool {
 // hasExpired reports whether a missing item is known to have expired, and not to have been deleted before that.
 func (r *rule) hasExpired(item givenItem) bool {
 	expiry := item.link.GetExpiresAt()
-	return expiry != 0 && expiry <= r.now.UnixNano() && !r.wasAskedToForget(item.id)
+	return expiry != 0 && expiry <= r.now.UnixNano() && !r.wasDeletedOrForgotten(item.id)
 }
 
 func (r *rule) consequencesOfMemory(n *pb.Node, item givenItem, answer *pb.Node) []consequence {
@@ -135,11 +138,11 @@ func (r *rule) consequencesOfMemory(n *pb.Node, item givenItem, answer *pb.Node)
 	if stored.Expired(m, r.now) { // and not deleted yet
 		return append(all, withholding(r.givenText(item))...)
 	}
-	if valueSince(n) <= answer.CreatedAt.AsTime().UnixNano() {
+	if valueSince(n) <= answer.CreatedAt.AsTime().UnixNano() { // the call was given the current value
 		return all
 	}
-	if r.wasAskedToForget(n.Id) { // a later put has removed the forgotten strings
-		return withholding("")
+	if r.wasDeletedOrForgotten(n.Id) { // a later put has removed the forgotten strings
+		return withholding(anyText)
 	}
 	given := r.givenText(item)
 	if slices.Equal(strings.Fields(given), strings.Fields(graph.MemoryValue(m))) {
@@ -150,11 +153,9 @@ func (r *rule) consequencesOfMemory(n *pb.Node, item givenItem, answer *pb.Node)
 
 func (r *rule) consequencesOfTurn(turn *pb.Node) (all []consequence) {
 	markers := r.markersOf(turn)
-	if r.isPrivate(turn) || markers.forgotten != nil || r.wasAskedToForget(turn.Id) {
-		return withholding("")
-	}
-	if r.followsQuarantined(turn) || r.copiesQuarantined(turn) {
-		return withholding("")
+	isWithdrawn := r.isPrivate(turn) || markers.forgotten != nil || r.wasDeletedOrForgotten(turn.Id)
+	if isWithdrawn || r.followsQuarantined(turn) || r.copiesQuarantined(turn) {
+		return withholding(anyText)
 	}
 	if markers.replaced != nil {
 		all = withholding(cmp.Or(r.statementsOf(markers.replaced), clip(textOf(turn), maxTurnChars)))
@@ -176,7 +177,7 @@ func consequencesOfFact(m *pb.Memory, v verdict) []consequence {
 	case v.isCurrent():
 		return nil
 	case v.isWithheld:
-		return withholding("")
+		return withholding(anyText)
 	case statementOf(m) == "": // JSON without strings
 		return nil
 	default:

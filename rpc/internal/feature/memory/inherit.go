@@ -102,8 +102,7 @@ func (p *planner) dropInheritedUser(put *Put, n, superseded *pb.Node) {
 
 // hasSourceOfOtherUser reports whether a source of a put has a user, and not that of a memory.
 func (p *planner) hasSourceOfOtherUser(put *Put, old *pb.Node) bool {
-	owner, err := usersOf(p.Snap, old)
-	p.OK(err)
+	owner := p.usersOf(old)
 	nodes := stored.NewCache(p.Snap.Graph)
 	return slices.ContainsFunc(put.SourceIds, func(id string) bool {
 		source := nodes.Node(id)

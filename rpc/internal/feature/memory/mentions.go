@@ -53,8 +53,7 @@ func anyWordOf(m *pb.Memory, quote string) func(search.Terms) bool {
 // sessions that stated the fact and those that read it, and follows each mention to the sessions that were given it.
 func (p *planner) mentionsOf(n *pb.Node, quote string, statedIn, readers []string) (keys [][]byte) {
 	m := stored.Memory(n)
-	users, err := usersOf(p.Snap, n)
-	p.OK(err)
+	users := p.usersOf(n)
 	mentions := anyWordOf(m, quote)
 	isSearched := map[string]bool{}
 	queue := slices.Concat(statedIn, readers)
@@ -77,13 +76,12 @@ func (p *planner) mentionsOf(n *pb.Node, quote string, statedIn, readers []strin
 			queue = append(queue, p.readersOfArchived(chat.Node)...)
 		}
 		if isArchived && isStating {
-			keys = append(append(keys, idKey(id)), carriedKeysOf(n, users, chat)...)
+			keys = append(keys, idKey(id))
+			keys = append(keys, carriedKeysOf(n, users, chat)...)
 		}
 		for _, turn := range p.turnsOf(chat.Node) {
-			if turn.isPrompt && !isStating {
-				continue
-			}
-			if !turn.repeats(m, mentions) {
+			isMarkable := isStating || !turn.isPrompt
+			if !isMarkable || !turn.repeats(m, mentions) {
 				continue
 			}
 			if p.turns.mark(turn.id) {

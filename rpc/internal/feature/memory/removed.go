@@ -15,8 +15,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
-// marksOf returns the marks of a memory's key and of its value, each within its namespace. An item has only the mark of
-// its history.
+// marksOf returns the marks of a memory's key and of its value, each within its namespace. An item of a history has only
+// the mark of that history.
 func marksOf(st *txn.Snapshot, m *pb.Memory) [][]byte {
 	if recorded.IsHistoryItem(m) {
 		return [][]byte{recorded.MemoryMark(st.Digester(), m)}

@@ -24,10 +24,8 @@ const maxHistoryRead = 100
 // repeatsHistory reports whether an answer has a meaningful word of a withdrawn text that came earlier in its
 // session, or may have one of a text that is no longer stored.
 func (r *rule) repeatsHistory(answer *pb.Node, terms func() search.Terms) bool {
-	if answer.GetResponse() == nil || len(r.copies.Originals(answer)) > 0 { // the originals of a copy decide
-		return false
-	}
-	if !r.isExposed(answer) {
+	isOriginal := answer.GetResponse() != nil && len(r.copies.Originals(answer)) == 0 // the originals of a copy decide
+	if !isOriginal || !r.isExposed(answer) {
 		return false
 	}
 	hasGap := func(sessionID string) bool { return r.hasLostMessageBefore(answer, sessionID) }
@@ -119,8 +117,8 @@ func (r *rule) turnsUntil(answer *pb.Node) (turns []*pb.Node) {
 	return turns
 }
 
-// endOfHistory returns the time of an answer, or that of the prompts which follow it in time but were stored before it. A
-// log record dates the history of its call, and a span may then give the answer an earlier time.
+// endOfHistory returns the time of an answer or, if later, that of the prompts which were stored before it. Those can be later,
+// because a log record dates the history of its call, and a span may then give the answer an earlier time.
 func (r *rule) endOfHistory(answer *pb.Node, session graph.Position) int64 {
 	end := graph.Time(answer)
 	rec, _, err := r.copies.View.NodeByID(answer.Id)
@@ -156,16 +154,15 @@ func (r *rule) withdrawnTextsOf(turn *pb.Node) []func(search.Terms) bool {
 	return tests
 }
 
-// withdrawnTextsIn returns the text of a withdrawn prompt, or the withdrawn items that the call of an answer was given. If
-// the text of an item is unknown, the answer stands in for it. So does a copy for its deleted original. resent is the turn,
-// or its copy.
+// withdrawnTextsIn returns the text of a withdrawn prompt, or the texts of the withdrawn items that the call of an answer was
+// given. resent is the turn itself or its copy. Its text stands in for an unknown item, and for a deleted original.
 func (r *rule) withdrawnTextsIn(turn, resent *pb.Node) (texts []string) {
 	isWithdrawn := !r.admits(turn) || r.markersOf(turn).forgotten != nil
 	isWithdrawnPrompt := turn.GetPrompt() != nil && isWithdrawn
 	if isWithdrawnPrompt || r.mayCopyDeleted(turn) {
 		return []string{textOf(resent)}
 	}
-	hidesAll := func(c consequence) bool { return c.words == "" }
+	hidesAll := func(c consequence) bool { return c.words == anyText }
 	for _, item := range r.givenTo(turn) {
 		if slices.ContainsFunc(r.consequencesOf(item, turn), hidesAll) {
 			texts = append(texts, cmp.Or(r.givenText(item), r.resentText(item, turn, resent), textOf(resent)))
@@ -187,8 +184,8 @@ func (r *rule) resentText(item givenItem, answer, resent *pb.Node) string {
 	return r.givenText(item)
 }
 
-// carriedOver returns the tests for the withdrawn texts of other sessions that a copy of their answer repeats. A shortened
-// history may have nothing else of them.
+// carriedOver returns the tests for the withdrawn texts that a resent answer repeats from the session of its original. A
+// shortened history may have nothing else of them.
 func (r *rule) carriedOver(answer *pb.Node) (tests []func(search.Terms) bool) {
 	terms := sync.OnceValue(func() search.Terms { return search.TermsOf(clip(textOf(answer), maxTurnChars)) })
 	for _, original := range r.originalsToFollow(answer) {

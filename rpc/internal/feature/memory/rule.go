@@ -87,7 +87,10 @@ func (r *rule) admits(n *pb.Node) bool {
 // judge returns the verdict on a node in the scope. text is what the model would get of a turn.
 func (r *rule) judge(n *pb.Node, text string) verdict {
 	if stored.Memory(n) != nil {
-		return r.judgeMemory(n)
+		if !r.admits(n) {
+			return verdict{isWithheld: true}
+		}
+		return r.judgeFact(n)
 	}
 	if r.prompts.IsNested(n) || r.mayResendWithdrawn(n) || r.mayCopyDeleted(n) {
 		return verdict{isWithheld: true}
@@ -104,13 +107,6 @@ func (r *rule) judge(n *pb.Node, text string) verdict {
 		v = v.and(r.judge(response, text))
 	}
 	return v
-}
-
-func (r *rule) judgeMemory(n *pb.Node) verdict {
-	if !r.admits(n) {
-		return verdict{isWithheld: true}
-	}
-	return r.judgeFact(n)
 }
 
 // judgeTurn returns the verdict on a turn itself, without that on its originals. terms are the words of its text.
@@ -133,10 +129,10 @@ func (r *rule) judgeFact(n *pb.Node) verdict {
 	return r.judgeStanding(n)
 }
 
-// judgeStanding is like judgeFact, but ignores the expiry.
+// judgeStanding returns the verdict on a memory as if it never expired. A forgotten text is superseded by itself.
 func (r *rule) judgeStanding(n *pb.Node) verdict {
 	m := stored.Memory(n)
-	isForgotten := m.SupersededBy == m.Id || m.SupersededBy != "" && r.wasAskedToForget(m.Id)
+	isForgotten := m.SupersededBy == m.Id || m.SupersededBy != "" && r.wasDeletedOrForgotten(m.Id)
 	switch {
 	case isForgotten, stored.HasForgottenStrings(m), r.isPrivate(n), !r.quarantines.Allows(n.Id):
 		return verdict{isWithheld: true}
@@ -146,8 +142,8 @@ func (r *rule) judgeStanding(n *pb.Node) verdict {
 	return verdict{supersededBy: m.SupersededBy}
 }
 
-// wasAskedToForget reports whether a request to forget has reached a memory or a turn, or a memory was deleted.
-func (r *rule) wasAskedToForget(id string) bool { return r.hasMarker(withdrawnKey(id)) }
+// wasDeletedOrForgotten reports whether a request to forget has reached a memory or a turn, or a memory was deleted.
+func (r *rule) wasDeletedOrForgotten(id string) bool { return r.hasMarker(withdrawnKey(id)) }
 
 func (r *rule) hasMarker(key []byte) bool {
 	for _, err := range r.st.Graph.Lookup(0, key) {
@@ -207,11 +203,10 @@ func (r *rule) judgeStatement(turn *pb.Node, terms func() search.Terms) (v verdi
 		m := stored.Memory(fact)
 		isSource := slices.Contains(m.SourceIds, turn.Id)
 		isNear := isSource || slices.Contains(m.SourceIds, promptID) || slices.Contains(m.SourceIds, turn.SessionId)
-		if isSource && !isPreviousAnswer(m, promptID) {
-			if !r.quotesQuarantined(m, turn) {
-				v = v.and(r.judgeFact(fact))
-			}
-		} else if isNear && overlapWith(m)(terms()) > 0 {
+		isStatement := isSource && !isPreviousAnswer(m, promptID)
+		statesFact := isStatement && !r.quotesQuarantined(m, turn)
+		mentionsFact := !isStatement && isNear && overlapWith(m)(terms()) > 0
+		if statesFact || mentionsFact {
 			v = v.and(r.judgeFact(fact))
 		}
 	}

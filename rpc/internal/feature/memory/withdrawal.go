@@ -82,25 +82,7 @@ func (p *planner) withdraw(w Withdrawal, all []Withdrawal) {
 	request := &pb.Node{Type: Type, Recording: &pb.Recording{Memory: asked}}
 	p.addSources(request, nil, "")
 	asked.Text = w.Statement
-	// The request is marked by its id, because the same words in another chat may ask to forget something else.
-	keys := [][]byte{idKey(w.Request.Id)}
-	if !w.IsRepeated {
-		users, err := usersOf(p.Snap, request)
-		p.OK(err)
-		keys = append(keys, requestKeys(users)...)
-	}
-	w.StatementIDs = slices.Concat(w.StatementIDs, p.equalStatements(w))
-	statedIn := p.resentIn(w.StatementIDs)
-	for _, id := range w.StatementIDs {
-		keys = append(keys, idKey(id), p.turn(id).key)
-		statedIn = append(statedIn, p.turn(id).sessionID)
-	}
-	searched := p.withReadersOf(w.StatementIDs, p.sessionsAround(asked))
-	// After "Forget the sertraline", "Each morning I swallow zinc" does not repeat "Each morning I swallow sertraline".
-	isOnTopic := search.AnyWordOfBoth(statementOf(asked), p.turn(w.Request.Id).terms())
-	keys = append(keys, p.repeatsThatPass(request, searched, isOnTopic)...)
-	keys = append(keys, p.mentionsOf(request, "", statedIn, searched)...)
-	keys = append(keys, p.laterAnswerKeys(w.StatementIDs)...)
+	keys, searched := p.withdrawalKeys(w, request)
 	sessions := slices.Concat(searched, w.LaterSessions)
 	if w.MemoryID != "" {
 		s, m := p.resolve(&pb.MemoryRef{Id: w.MemoryID}, "")
@@ -121,6 +103,29 @@ func (p *planner) withdraw(w Withdrawal, all []Withdrawal) {
 		}
 	}
 	p.addMarker(request, p.exceptLaterPrompts(keys, sessions, w.Request))
+}
+
+// withdrawalKeys returns the keys of a request, of its statements and of the turns that repeat those, and the sessions that it
+// has searched. request describes it as a memory.
+func (p *planner) withdrawalKeys(w Withdrawal, request *pb.Node) (keys [][]byte, searched []string) {
+	asked := stored.Memory(request)
+	// The request is marked by its id, because the same words in another chat may ask to forget something else.
+	keys = [][]byte{idKey(w.Request.Id)}
+	if !w.IsRepeated {
+		keys = append(keys, requestKeys(p.usersOf(request))...)
+	}
+	statements := slices.Concat(w.StatementIDs, p.equalStatements(w))
+	statedIn := p.resentIn(statements)
+	for _, id := range statements {
+		keys = append(keys, idKey(id), p.turn(id).key)
+		statedIn = append(statedIn, p.turn(id).sessionID)
+	}
+	searched = p.withReadersOf(statements, p.sessionsAround(asked))
+	// After "Forget the sertraline", "Each morning I swallow zinc" does not repeat "Each morning I swallow sertraline".
+	isOnTopic := search.AnyWordOfBoth(statementOf(asked), p.turn(w.Request.Id).terms())
+	keys = append(keys, p.repeatsThatPass(request, searched, isOnTopic)...)
+	keys = append(keys, p.mentionsOf(request, "", statedIn, searched)...)
+	return append(keys, p.laterAnswerKeys(statements)...), searched
 }
 
 // equalStatements returns the prompts before a request that have the text of one of its statements, in other sessions. A
@@ -188,7 +193,7 @@ func markForgotten(m *pb.Memory, withdrawals []Withdrawal) {
 func (p *planner) withdrawStatements(n *pb.Node, sessions []string, request *pb.Node) {
 	m := stored.Memory(n)
 	p.noteRemoved(m)
-	around := p.sessionsAround(m)
+	around := p.sessionsAround(m) // statementKeys searches these
 	searched := p.withReadersOf(m.SourceIds, around)
 	keys := slices.Concat([][]byte{withdrawnKey(m.Id)}, p.statementKeys(n), p.repeatsOf(n, searched[len(around):]))
 	keys = slices.Concat(keys, p.mentionsOfMemory(n), p.laterAnswerKeys(m.SourceIds))
@@ -197,8 +202,7 @@ func (p *planner) withdrawStatements(n *pb.Node, sessions []string, request *pb.
 
 // earlierValues returns the memories of the same user that a memory has superseded, directly or not.
 func (p *planner) earlierValues(n *pb.Node) (earlier []*pb.Node) {
-	user, err := usersOf(p.Snap, n)
-	p.OK(err)
+	user := p.usersOf(n)
 	for stored.Memory(n).Supersedes != "" && p.turns.earlierValues < maxEarlierValues {
 		p.turns.earlierValues++
 		s, err := stored.Decode(p.Snap.Graph.NodeByID(stored.Memory(n).Supersedes))
@@ -228,8 +232,8 @@ func (p *planner) withReadersOf(sourceIDs, sessions []string) []string {
 // withdrawnKey marks a memory or a turn that a user has asked to forget, or a deleted memory, for the answers whose calls were given it.
 func withdrawnKey(id string) []byte { return stored.PlainKey("withdrawn node", id) }
 
-// laterAnswerKeys returns keys for the answers that had a prompt among some sources, and so may repeat it in other words.
-// Those follow it in its session, or their calls were given the prompt or its answer.
+// laterAnswerKeys returns keys for the answers whose calls saw a prompt among some sources, and so may repeat it in other words.
+// They follow the prompt in its session, or their calls were given it or its answer.
 func (p *planner) laterAnswerKeys(sourceIDs []string) (keys [][]byte) {
 	marked := p.turns.laterAnswers
 	for _, id := range sourceIDs {

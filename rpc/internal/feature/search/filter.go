@@ -436,7 +436,7 @@ func (x *index) speakerOf(q *query) (found *speaker, err error) {
 	if err != nil || rows == 0 {
 		return nil, err
 	}
-	mayExist := func(name term) bool { return rows == maxListedNames || listed[name] }
+	mayExist := func(name term) bool { return rows == maxListedNames || listed[name] } // a full list may lack it
 	parts := q.parts[:min(len(q.parts), maxNamedParts)]
 	for len(parts) > 0 {
 		s, length, err := x.longestName(parts[:min(len(parts), maxNameParts)], mayExist)

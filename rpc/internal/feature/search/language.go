@@ -42,7 +42,7 @@ type language struct {
 // A stemmer gets a word in lower case, with its accents. It returns several stems if the word can be read in several ways.
 type stemmer func(string) []string
 
-// languages begins with the languages that guessed stands for. A language's position is part of its terms.
+// languages begins with those that are guessed for a short text. A language's position is part of its terms.
 var languages = []language{
 	{"de", nil, stemGerman}, {"nl", nil, snowball(dutch.Stem)}, {"fr", nil, snowball(french.Stem)},
 	{"es", nil, snowball(spanish.Stem)}, {"pt", nil, snowball(portuguese.Stem)}, {"it", nil, snowball(italian.Stem)},
@@ -248,7 +248,9 @@ func (d *detector) add(text string, t token) {
 func (d *detector) languages(minWords int) (set languageSet) {
 	const wordsPerFunctionWord = 16
 	most := slices.Max(d.counts[:])
-	if most < minWords || most*wordsPerFunctionWord < d.words || most < min(d.english, 3) {
+	hasFairShare := most*wordsPerFunctionWord >= d.words
+	matchesEnglish := most >= min(d.english, 3)
+	if most < minWords || !hasFairShare || !matchesEnglish {
 		return 0
 	}
 	for i, count := range d.counts {
@@ -285,7 +287,8 @@ func (a *analyzer) stems(terms []term, word string, of traits, set languageSet) 
 		return terms
 	}
 	for i, l := range languages {
-		if set&(1<<i) != 0 && l.stem != nil && (l.script != nil) == (of&scriptTrait != 0) {
+		fitsScript := (l.script != nil) == (of&scriptTrait != 0)
+		if set&(1<<i) != 0 && l.stem != nil && fitsScript {
 			terms = appendStems(terms, word, i, false)
 		}
 		if set&guessed != 0 && i < guessedLanguages && len(word) >= shortestGuess(i) {
@@ -304,7 +307,7 @@ func shortestGuess(language int) int {
 
 // appendStems appends the terms of a word's stems in a language, unless terms has them.
 func appendStems(terms []term, word string, language int, guess bool) []term {
-	key := knownWords.keyOf(word) + uint64(2+language)
+	key := knownWords.keyOf(word) + uint64(2+language) // the cache has an entry for each language, and another for its guess
 	if guess {
 		key += uint64(len(languages))
 	}
@@ -325,7 +328,7 @@ func appendStems(terms []term, word string, language int, guess bool) []term {
 // stemTerms returns the terms of a word's stems in a language, without guessed stems that are too short. No English word has
 // the same terms.
 func stemTerms(word string, language int, guess bool) (terms []term) {
-	tag := uint64(2 + language)
+	tag := uint64(2 + language) // 0 is for words as written, and 1 for all guessed stems
 	if guess {
 		tag = 1
 	}

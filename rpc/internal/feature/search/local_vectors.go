@@ -64,8 +64,8 @@ func (s *searcher) orItsAnswer(admits func(graph.Position) (bool, error)) func(g
 	}
 }
 
-// shareWithAnswers adds the answers of the pool to the scores of the local model, and marks the candidates that those do
-// not cover. It reports whether there are such scores.
+// shareWithAnswers gives each answer of the pool the local model's score of its prompt, and marks the candidates that lack a
+// vector. It reports whether all has scores of that model.
 func (s *searcher) shareWithAnswers(pool map[ref]*candidate, all []Scores) (bool, error) {
 	i := slices.IndexFunc(all, func(v Scores) bool { return v.Compared != nil && len(v.Matches)+len(v.Boosts) > 0 })
 	if i < 0 {
@@ -88,7 +88,7 @@ func (s *searcher) shareWithAnswers(pool map[ref]*candidate, all []Scores) (bool
 				return false, err
 			}
 			c.lacksVector = !isCompared
-		case at == c.position:
+		case at == c.position: // it has a value of its own
 		case isMatch && !s.request.MatchesOnly:
 			scores.Matches[c.position] = match
 		default:
@@ -111,15 +111,17 @@ func (s *searcher) embeddedFor(c *candidate) (graph.Position, error) {
 	return 0, nil
 }
 
-// offsetVectors raises the candidates that lack a vector, and those that the query quotes, as if their similarity were
-// their score without vectors relative to the best such score. So the first hit by words stays the first if it is one of them.
+// offsetVectors raises the candidates that lack a vector, and those that the query quotes. Each gets the similarity of its score
+// without vectors, divided by the best such score. If the first hit by words is one of them, the query is a look-up, and that hit
+// stays the first. Otherwise the role that the query asks for gets localRoleWeight.
 func (s *searcher) offsetVectors(pool map[ref]*candidate, role pb.NodeType) {
+	isRaised := func(c *candidate) bool { return c.lacksVector || s.quotes(c) }
 	highest, isLookUp := 0.0, false
 	for _, c := range pool {
 		highest = max(highest, c.withoutVector)
 	}
 	for _, c := range pool {
-		isLookUp = isLookUp || c.withoutVector == highest && (c.lacksVector || s.quotes(c))
+		isLookUp = isLookUp || c.withoutVector == highest && isRaised(c)
 	}
 	for _, c := range pool {
 		if c.nodeType == role && !isLookUp {
@@ -129,7 +131,7 @@ func (s *searcher) offsetVectors(pool map[ref]*candidate, role pb.NodeType) {
 		}
 	}
 	for _, c := range pool {
-		if c.withoutVector > 0 && (c.lacksVector || s.quotes(c)) {
+		if c.withoutVector > 0 && isRaised(c) {
 			c.assumeSimilarity(c.withoutVector / highest)
 		}
 	}

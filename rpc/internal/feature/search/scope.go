@@ -73,7 +73,7 @@ type changeFilter struct {
 	digester     subject.Digester
 	// sessions caches hasSession.
 	sessions                     map[graph.Position]bool
-	ownBytesLeft, otherBytesLeft int
+	ownBytesLeft, otherBytesLeft int // what it may still index inside its scope, and outside
 }
 
 // needs implements [derived.ChangeTest].

@@ -124,12 +124,12 @@ const vectorName = "vector"
 
 func (r *Run) vectorSignal(s *searcher) Signal {
 	return Signal{Name: vectorName, Weight: 1, Scores: func(text string, admits func(graph.Position) (bool, error)) (Scores, error) {
-		isPartial := r.service.LocalProblem != nil && s.options.Memories == nil
-		nodes, err := s.vectorScope(isPartial)
+		onlyPrompts := r.service.LocalProblem != nil && s.options.Memories == nil // the local model embeds no other turns
+		nodes, err := s.vectorScope(onlyPrompts)
 		if err != nil {
 			return Scores{}, err
 		}
-		if isPartial {
+		if onlyPrompts {
 			if has, err := s.hasLocalVectors(r.vectorView(), nodes); err != nil || !has {
 				return Scores{}, err
 			}

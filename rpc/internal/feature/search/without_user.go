@@ -5,6 +5,7 @@ package search
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
@@ -61,12 +62,8 @@ func isSessionWithoutUser(v *store.NodeVersion) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	for _, key := range subject.UserKeys() {
-		if n.GetSession().GetMetadata()[key] != "" {
-			return false, nil
-		}
-	}
-	return true, nil
+	hasValue := func(key string) bool { return n.GetSession().GetMetadata()[key] != "" }
+	return !slices.ContainsFunc(subject.UserKeys(), hasValue), nil
 }
 
 // excludesUsers reports whether a filter requires that no key names a user.

@@ -30,7 +30,7 @@ type search struct {
 func (w *Worker) search(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, error) {
 	if w.searches[e.Name] == nil {
 		switch failed := w.attempts.failed(e); {
-		case failed > 0 && time.Since(w.attempts.since) < uncountTimeout:
+		case failed > 0 && time.Since(w.attempts.since) < uncountTimeout: // the former leader may still take its count back
 			return nil, errWaits
 		case failed >= maxFailedSearches:
 			return w.skipSearch(e), nil
@@ -62,7 +62,8 @@ func (w *Worker) search(ctx context.Context, e *logpb.Erasure) (*logpb.Erasure, 
 // erasure that has waited for the vault searches alone, because its reads may hang. So does one whose search has failed.
 func (w *Worker) startSearch(ctx context.Context, e *logpb.Erasure) error {
 	s := &search{vaultCall: vaultCall{done: make(chan struct{})}, erasures: []*logpb.Erasure{proto.CloneOf(e)}}
-	if !DraftOf(e).AwaitsArchives() {
+	isShared := !DraftOf(e).AwaitsArchives()
+	if isShared {
 		if w.sharedSearch != nil && !w.sharedSearch.returned() {
 			return errWaits
 		}
@@ -72,7 +73,8 @@ func (w *Worker) startSearch(ctx context.Context, e *logpb.Erasure) error {
 		}
 		for _, other := range all {
 			isCandidate := other.Step == deleting && other.OfTenant == e.OfTenant && other.Name != e.Name && w.searches[other.Name] == nil
-			if isCandidate && DraftOf(other).Phase() == Searching && w.attempts.failed(e)+w.attempts.failed(other) == 0 {
+			isWaiting := isCandidate && DraftOf(other).Phase() == Searching
+			if isWaiting && w.attempts.failed(e) == 0 && w.attempts.failed(other) == 0 {
 				s.erasures = append(s.erasures, other)
 			}
 		}
@@ -80,7 +82,7 @@ func (w *Worker) startSearch(ctx context.Context, e *logpb.Erasure) error {
 	if err := w.countAttempt(ctx, s.erasures); err != nil {
 		return err
 	}
-	if !DraftOf(e).AwaitsArchives() {
+	if isShared {
 		w.sharedSearch = s
 	}
 	for _, member := range s.erasures {
