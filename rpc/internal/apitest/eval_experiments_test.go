@@ -39,7 +39,7 @@ func TestAnErasureFindsAnExperimentAfterItsRecordsWereDeleted(t *testing.T) {
 	}
 }
 
-func TestTheRemnantOfAnItemHasNoTextAndDoesNotOwnItsSuccessor(t *testing.T) {
+func TestTheStandInOfAnItemHasNoTextAndDoesNotOwnItsSuccessor(t *testing.T) {
 	t.Parallel()
 	f := startForgetful(t)
 	w := f.web(nil)

@@ -32,8 +32,8 @@ type session struct {
 	hasNewCopies bool
 	// hasSeveralUsers is true if it names the subject and another user.
 	hasSeveralUsers bool
-	// hasRemnant is true if the remnant of an erased result names one of its calls.
-	hasRemnant bool
+	// hasStandIn is true if the stand-in of an erased result names one of its calls.
+	hasStandIn bool
 }
 
 func (f *finder) session(id string) *session {

@@ -40,21 +40,21 @@ func (f taskFinder) noteResult(n stored.Node) {
 }
 
 // noteReplacedCalls notes the sessions of the calls that a result named before it was replaced. Release 0.3.0 left no
-// remnant with their ids.
-func (f taskFinder) noteReplacedCalls(o *pb.Origin, isRemnant bool) {
+// stand-in with their ids.
+func (f taskFinder) noteReplacedCalls(o *pb.Origin, isStandIn bool) {
 	current := f.membersOfCalls(o.CallIds)
 	for _, id := range o.SessionIds {
 		if !slices.ContainsFunc(current, func(m recorded.Member) bool { return m.SessionID == id }) {
 			f.replaced = append(f.replaced, f.session(id))
-		} else if isRemnant {
-			f.session(id).hasRemnant = true
+		} else if isStandIn {
+			f.session(id).hasStandIn = true
 		}
 	}
 }
 
 func (f taskFinder) reviewReplacedCalls() {
 	for _, s := range f.replaced {
-		if s.GetSession() != nil && f.ByID[s.id] == nil && !s.hasRemnant {
+		if s.GetSession() != nil && f.ByID[s.id] == nil && !s.hasStandIn {
 			f.review(s, "holds an experiment on an item of the subject, whose result was replaced")
 		}
 	}

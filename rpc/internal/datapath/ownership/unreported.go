@@ -48,7 +48,7 @@ func CallsWithoutResult(found *Findings, responses func() iter.Seq2[stored.Node,
 	return misses, f.err
 }
 
-// namedByResults returns the ids of the traces and calls that results or their remnants name, in lower case.
+// namedByResults returns the ids of the traces and calls that results or their stand-ins name, in lower case.
 func namedByResults(f *finder) map[string]bool {
 	named := map[string]bool{}
 	for n := range f.each(f.source.ofKind(stored.RunItemType)) {

@@ -1,7 +1,7 @@
 package dataset
 
 // An experiment's calls repeat the text of their item, and outlive it. An erasure reaches them only through the item
-// and its results, so a deleted result leaves a remnant of the result and a remnant of the item. A remnant, which the
+// and its results, so a deleted result leaves a stand-in of the result and a stand-in of the item. A stand-in, which the
 // manual calls a tombstone, has ids and digests, but no text, and is in no list. It has neither dataset nor run, and is
 // erased like the record that it stands for.
 
@@ -46,8 +46,8 @@ func (d *deletion) deleteTree(n *pb.Node) bool {
 	for child := range d.lookup(key) {
 		switch {
 		case child.Recording.GetOrigin() == nil || d.seen[child.Id]:
-		case child.Id == remnantID(n):
-			d.saveItemRemnant(n)
+		case child.Id == standInID(n):
+			d.saveItemStandIn(n)
 		case d.full() || !d.deleteTree(child):
 			return false
 		}
@@ -55,14 +55,14 @@ func (d *deletion) deleteTree(n *pb.Node) bool {
 	d.watch(key)
 	d.add(txn.Delete(n.GetId()), n)
 	if n.GetType() == stored.RunItemType {
-		d.saveResultRemnant(n.Id)
+		d.saveResultStandIn(n.Id)
 	}
 	return true
 }
 
-// remnantID returns the id of an item's remnant. The id differs between items that had the same id at different
+// standInID returns the id of an item's stand-in. The id differs between items that had the same id at different
 // times.
-func remnantID(item *pb.Node) string {
+func standInID(item *pb.Node) string {
 	return stored.DerivedID("deleted item", item.Id, fmt.Sprint(item.CreatedAt.AsTime().UnixNano()))
 }
 
@@ -72,19 +72,19 @@ func hasSubjects(item *pb.Node) bool {
 	return o.GetTraceId() != "" || len(o.GetSessionIds())+len(o.GetMetadata())+len(item.GetRecording().GetSubjectDigests()) > 0
 }
 
-// keepReplacedCalls leaves a remnant of a stored result if the sent result removes its trace or any of its call ids.
+// keepReplacedCalls leaves a stand-in of a stored result if the sent result removes its trace or any of its call ids.
 func (d *deletion) keepReplacedCalls(id string, sent *pb.DatasetRunItem) {
 	isRemoved := func(call string) bool { return !slices.Contains(sent.CallIds, call) }
 	old := graph.OriginOf(d.node(id, stored.RunItemType).Node)
 	removesCalls := removesTrace(sent, old) || slices.ContainsFunc(old.GetCallIds(), isRemoved)
 	if replacesResult(sent, old) && removesCalls {
-		d.saveResultRemnant(id)
+		d.saveResultStandIn(id)
 	}
 }
 
-// saveResultRemnant plans the remnants of a result and of its item. It does nothing for a result without calls, or
+// saveResultStandIn plans the stand-ins of a result and of its item. It does nothing for a result without calls, or
 // whose item has no subject.
-func (d *deletion) saveResultRemnant(id string) {
+func (d *deletion) saveResultStandIn(id string) {
 	_, old := d.edit(id, stored.RunItemType)
 	result, origin := resultOf(old), originOf(old)
 	item := d.node(stored.ItemNodeID(result.ItemId), stored.ItemType).Node
@@ -92,16 +92,16 @@ func (d *deletion) saveResultRemnant(id string) {
 	if !hasCalls || !hasSubjects(item) || !slices.Contains(origin.SourceIds, item.Id) {
 		return
 	}
-	d.saveItemRemnant(item)
-	origin.SourceIds = []string{remnantID(item)}
+	d.saveItemStandIn(item)
+	origin.SourceIds = []string{standInID(item)}
 	kept := &pb.StoredDatasetRunItem{ItemId: result.ItemId, SpanId: result.SpanId}
 	recording := &pb.Recording{Origin: origin, Kind: &pb.Recording_DatasetRunItem{DatasetRunItem: kept}}
 	d.save(nil, &pb.Node{Id: txn.NewID(), Type: stored.RunItemType, Recording: recording}, &kept.UpdatedAt)
 }
 
-// saveItemRemnant copies the subjects of an item. While the item exists, the remnant only refers to it.
-func (d *deletion) saveItemRemnant(item *pb.Node) {
-	id := remnantID(item)
+// saveItemStandIn copies the subjects of an item. While the item exists, the stand-in only refers to it.
+func (d *deletion) saveItemStandIn(item *pb.Node) {
+	id := standInID(item)
 	if d.seen[id] {
 		return
 	}
