@@ -9,6 +9,7 @@ import (
 	"time"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 )
@@ -113,7 +114,9 @@ func (r *chatRecorder) newEvents(g sourcedGraph, found storedConversation) []rec
 		}
 	}
 	events = r.withoutRemoved(g, events, removed)
-	return r.withoutExpired(g, events, found.ImportConversationResult)
+	events = r.withoutExpired(g, events, found.ImportConversationResult)
+	conversation.DateInOrder(events, time.Now())
+	return events
 }
 
 // send sends events in batches, and counts and reports what became of them.

@@ -211,6 +211,14 @@ func Import(ctx context.Context, client graphgrpc.GraphTransferServiceClient, so
 	return run.summary, err
 }
 
+// An UnreadableError says that no source could be read, and so nothing was sent. Err is the fault of the first.
+type UnreadableError struct{ Err error }
+
+func (e UnreadableError) Error() string { return e.Err.Error() }
+
+// Unwrap returns Err.
+func (e UnreadableError) Unwrap() error { return e.Err }
+
 // sendAll imports the sources and sends what is still buffered.
 func (r *importRun) sendAll(ctx context.Context, sources []Source) error {
 	if err := r.sources(ctx, sources); err != nil {
@@ -292,7 +300,7 @@ func (r *importRun) sources(ctx context.Context, sources []Source) error {
 		}
 		unread++
 		if first == nil && !s.growing {
-			first = fmt.Errorf("%s: %w", s.Name, unreadable)
+			first = UnreadableError{fmt.Errorf("%s: %w", s.Name, unreadable)}
 		}
 		r.problem(Problem{Source: s.Name, Reason: unreadable.Error()})
 	}

@@ -111,11 +111,8 @@ func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 			r.noteOfKind(KindCredentials, text)
 		}
 	}
-	err = cmp.Or(err, r.memories.flush())
-	if closed := closer.Close(); err == nil {
-		err = closed
-	}
-	return err
+	flushErr := r.memories.flush() // what was read before a fault of the file is stored
+	return cmp.Or(err, flushErr, closer.Close())
 }
 
 func (r *reader) noteOfKind(kind Kind, reason string) {

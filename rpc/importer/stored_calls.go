@@ -23,6 +23,8 @@ type storedCall struct {
 	id, question   string
 	tools          []*records.NodeFacts
 	isLive, isUsed bool
+	// hasStatedTime is false if an import has dated the call.
+	hasStatedTime bool
 	// isLast is set for the newest response of its sessions.
 	isLast bool
 }
@@ -70,6 +72,7 @@ func indexCalls(m storedMessages) map[string][]*storedCall {
 	for _, p := range m.prompts {
 		questions[p.ID] = strings.TrimSpace(p.Text)
 	}
+	isUndated := slices.ContainsFunc(m.sessions, func(s *records.StoredSession) bool { return s.Metadata[recorded.ImportUndatedMetadata] != "" })
 	index := map[string][]*storedCall{}
 	for i, n := range m.responses {
 		if n.Call == nil {
@@ -78,6 +81,7 @@ func indexCalls(m storedMessages) map[string][]*storedCall {
 		c := &storedCall{
 			NodeFacts: n, id: stored.Call(n.Call).CallId, question: questions[n.Parent], tools: m.below[n.ID],
 			isLive: !recorded.IsFromChat(n.Call), isLast: i == len(m.responses)-1,
+			hasStatedTime: !isUndated && stored.Call(n.Call).StartTime != nil,
 		}
 		keys := []string{textKey(n), indexKey(c.question)}
 		for _, key := range n.Call.Recording.Keys {
@@ -218,7 +222,7 @@ func (a *answer) hasQuestion(c *storedCall) bool {
 }
 
 func (a *answer) bothDated(c *storedCall) bool {
-	return a.hasOwnTime && (c.isLive || stored.Call(c.Call).StartTime != nil)
+	return a.hasOwnTime && (c.isLive || c.hasStatedTime)
 }
 
 func (a *answer) distance(c *storedCall) time.Duration {

@@ -95,8 +95,8 @@ func eachStored(t *testing.T, readers []*reader, yield func(Graph) error) (err e
 		case g.chat == nil:
 			return yield(g)
 		default:
-			for _, a := range chats.translate(sourcedGraph{Graph: g}, storedConversation{}).answers {
-				answers.Answers = append(answers.Answers, a.Answer)
+			for _, e := range chats.newEvents(sourcedGraph{Graph: g}, storedConversation{}) {
+				answers.Answers = append(answers.Answers, e.Answer)
 			}
 		}
 		return nil

@@ -126,7 +126,7 @@ func TestALogThatGrowsAddsOnlyItsNewMessages(t *testing.T) {
 	for _, pattern := range []string{"shapes/*.jsonl", "shapes/rows.csv", "misread/*.jsonl"} {
 		for _, path := range must[[]string](t)(filepath.Glob(filepath.Join(importSamples, pattern))) {
 			name := filepath.Base(path)
-			if name == "calls.jsonl" || name == "rows.jsonl" { // later lines change how the earlier ones are grouped
+			if name == "rows.jsonl" { // its sessions differ: see TestRunsThatWereImportedBeforeTheyInterleavedStayInOneSession
 				continue
 			}
 			hasIDs := slices.Contains([]string{"claude.jsonl", "codex.jsonl", "gemini-cli.jsonl", "pi.jsonl", "rows.csv"}, name)

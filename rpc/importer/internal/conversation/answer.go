@@ -88,6 +88,9 @@ func readAnswer(s *records.Builder, raw json.RawMessage, where string, depth int
 	}
 	if r := streamOf(raw); r != nil {
 		list := fromParsed(where, r.Messages)
+		if len(list) > 0 && r.ID != "" {
+			list[0].custom = append(list[0].custom, records.Entry("response_id", r.ID))
+		}
 		usage := records.UsageFrom(r.Usage)
 		usage.HourWrites = r.HourWrites
 		usage.NoLongWrites = r.NoLongWrites

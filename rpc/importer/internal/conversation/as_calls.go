@@ -271,9 +271,6 @@ func describe(call *pb.RecordCallRequest, t *records.Turn) {
 		call.Model = described.Model
 	}
 	call.StartTime, call.EndTime = interval(t.Response.Timestamp, -described.LatencyMs)
-	if call.EndTime != nil {
-		markUndated(call, t.Response.Timestamp)
-	}
 }
 
 // promptDetails returns the time and the metadata of each user message, or nil if there are none. The call has the time of

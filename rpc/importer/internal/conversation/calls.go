@@ -154,12 +154,18 @@ func logCalls(s *records.Session, name string, steps []step) {
 	if records.IsCounter(key) {
 		key += "@" + s.Record.Id
 	}
+	var undated []*pb.RecordCallRequest
 	for _, st := range steps {
 		id := records.Sum([]byte(jsonvalue.Compact(st.raw)))
 		occurrences[id]++
 		where := name + ", call " + strconv.Itoa(st.place+1)
-		logCall(s, where, st.row.call, st.call, id+"-"+strconv.Itoa(occurrences[id])).SessionKey = key
+		req := logCall(s, where, st.row.call, st.call, id+"-"+strconv.Itoa(occurrences[id]))
+		req.SessionKey = key
+		if st.call.start == nil {
+			undated = append(undated, req)
+		}
 	}
+	dateInOrder(undated, time.Now())
 }
 
 // requestBody returns the request as it was logged if RecordCall finds the same text in it, and else in OpenAI chat form.

@@ -115,7 +115,7 @@ func (Format) Read(it *input.Item, out *records.Builder) error {
 	}
 	c := Of(it)
 	name := fmt.Sprintf("conversation %d", out.Index+1)
-	if groups := groupRows(rowsOfMessages(c.messages), false); len(groups) > 1 && len(c.answers) == 0 {
+	if groups := groupByID(rowsOfMessages(c.messages)); len(groups) > 1 && len(c.answers) == 0 {
 		readGroups(out, groups)
 		ReportUnused(out, it.Where, c.rest)
 		return nil

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
@@ -30,12 +29,6 @@ type row struct {
 	depth int
 	// serial is the row's id, if that is an integer.
 	serial *int64
-}
-
-// A rowGroup is the rows of one conversation. id is empty if they name none.
-type rowGroup struct {
-	id   string
-	rows []row
 }
 
 func rowsOfMessages(messages []jsonvalue.Fields) []row {
@@ -105,67 +98,18 @@ func beginsStream(event jsonvalue.Fields, first json.RawMessage) bool {
 func readRows(list []json.RawMessage, out *records.Builder) error {
 	rows := joinAnswers(rowsOfValues(list, out.Source.Columns))
 	joinChains(rows)
-	groups := groupRows(rows, true)
+	groups, err := conversationsOf(rows, out)
+	if err != nil {
+		return err
+	}
 	for i := range groups { // one at a time, because records take several times the memory of their rows
-		readGroups(out, splitByUser(groups[i]))
+		readGroups(out, groups[i:i+1])
 		groups[i] = rowGroup{}
 		if err := out.Release(); err != nil {
 			return err
 		}
 	}
 	return nil
-}
-
-// groupRows splits rows by the conversation that they name. A row that names no conversation stays with the row before.
-// In a table, rows that name no conversation are split by a column such as user_id if each part then has a question.
-func groupRows(rows []row, isTable bool) []rowGroup {
-	groups := groupBy(rows, func(r row) string {
-		if r.call != nil {
-			return cmp.Or(r.group, IDIn(r.fields))
-		}
-		return IDIn(r.fields)
-	})
-	if !isTable || len(groups) != 1 || groups[0].id != "" {
-		return groups
-	}
-	owners := []string{"channel_id", "channel", "room_id", "case_id", "customer_id", "user_id", "userId"}
-	for _, key := range append(owners, rows[0].fields.Keys()...) {
-		if !slices.Contains(owners, key) && !strings.HasSuffix(jsonvalue.PlainKey(key), "id") {
-			continue
-		}
-		split := groupBy(rows, func(r row) string { return r.fields.Value(key) })
-		asked := !slices.ContainsFunc(split, func(g rowGroup) bool {
-			return !slices.ContainsFunc(g.rows, func(r row) bool { return HasRole(r.fields, message.User) })
-		})
-		// Any other id may be that of a turn, unless the rows of its values are interleaved.
-		interleaved := slices.ContainsFunc(split, func(g rowGroup) bool { return g.rows[len(g.rows)-1].place-g.rows[0].place >= len(g.rows) })
-		identifiesConversation := interleaved || slices.Contains(owners, key)
-		if len(split) > 1 && asked && identifiesConversation {
-			return split
-		}
-	}
-	return groups
-}
-
-func groupBy(rows []row, idOf func(row) string) (groups []rowGroup) {
-	index, at := map[string]int{}, 0
-	for i, r := range rows {
-		id := idOf(r)
-		// A stream or a call that names no conversation continues only a message.
-		continues := i > 0 && rows[i-1].call == nil
-		isNewCall := r.call != nil && !continues
-		if known, ok := index[id]; ok && id != "" {
-			at = known
-		} else if continues && len(groups) == 1 && groups[0].id == "" {
-			groups[0].id, index[id] = id, 0
-		} else if id != "" || i == 0 || isNewCall {
-			at = len(groups)
-			index[id] = len(groups)
-			groups = append(groups, rowGroup{id: id})
-		}
-		groups[at].rows = append(groups[at].rows, r)
-	}
-	return groups
 }
 
 // A step is a row that was read: a message, or else a call.
@@ -187,7 +131,7 @@ func readGroups(s *records.Builder, groups []rowGroup) {
 			continue
 		}
 		steps := readSteps(s, g.rows, name)
-		spec := records.SessionSpec{Where: name, Created: steps[0].time}
+		spec := records.SessionSpec{Where: name, Created: steps[0].time, Continues: g.continues}
 		spec.Conversation = records.Conversation{ID: g.id, Users: usersOf(s, g.rows), Excerpt: IDIn(g.rows[0].fields) != ""}
 		if g.rows[0].call != nil {
 			spec.Content = g.rows[0].raw

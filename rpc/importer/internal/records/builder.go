@@ -214,6 +214,8 @@ type SessionSpec struct {
 	ExportID string
 	// Content identifies a session without a key within an item that is the whole file: for example, its first row.
 	Content []byte
+	// Continues, if set, is the stored session that gives this one its identity, in place of ID, Key and Content.
+	Continues *FileSession
 	// Conversation has the users of the messages. Without any, Metadata names the user.
 	Conversation Conversation
 	Created      *timestamppb.Timestamp
@@ -251,9 +253,13 @@ func (s *Builder) NewSession(spec SessionSpec) *Session {
 		one.Spec.Key = []string{"id", lower}
 	}
 	one.keyed = len(one.Spec.Key) > 0
-	if one.keyed {
+	switch {
+	case spec.Continues != nil:
+		one.identity = spec.Continues.identity
+		chat.GrownTo = spec.Continues.grownTo
+	case one.keyed:
 		one.identity = append([]string{"key"}, one.Spec.Key...)
-	} else {
+	default:
 		if s.Err == nil {
 			one.identity, chat.GrownTo, s.Err = s.Identities.Next(s.Mapping, spec.Content)
 		}

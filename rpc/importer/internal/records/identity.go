@@ -108,29 +108,61 @@ func (i *Identifier) begin(it *input.Item) {
 func (i *Identifier) Next(mapping string, content []byte) (identity []string, grownTo string, err error) {
 	if i.Text == nil && content != nil {
 		d := ItemDigest(content)
-		return ContentIdentity(d, i.Repeats.next(d), 0), "", nil
+		repeat := i.Repeats.next(d)
+		if isStream := bytes.HasPrefix(content, []byte("[")); isStream && i.Stored != nil {
+			return i.adopt(mapping, prefixesOfJSON(content), repeat, 0)
+		}
+		return ContentIdentity(d, repeat, 0), "", nil
 	}
 	if i.Text == nil {
-		if i.filePrefixes == nil {
-			i.filePrefixes, err = prefixesOf(i.source)
-			if err != nil {
-				return nil, "", err
-			}
-		}
 		i.fileOrdinal++
-		return i.adopt(mapping, i.filePrefixes, 0, i.fileOrdinal-1)
+		return i.ofFile(mapping, i.fileOrdinal-1)
 	}
 	i.ordinal++
 	if i.ordinal == 1 {
 		i.digest = ItemDigest(i.Text)
 		i.repeat = i.Repeats.next(i.digest)
 		if i.document && i.Stored != nil {
-			p := newPrefixScanner(true)
-			_, _ = p.Write(i.Text) // never fails
-			return i.adopt(mapping, p.finish(), i.repeat, 0)
+			return i.adopt(mapping, prefixesOfJSON(i.Text), i.repeat, 0)
 		}
 	}
 	return ContentIdentity(i.digest, i.repeat, i.ordinal-1), "", nil
+}
+
+// ofFile is Next for a session that the whole file identifies.
+func (i *Identifier) ofFile(mapping string, ordinal int) (identity []string, grownTo string, err error) {
+	if i.filePrefixes == nil {
+		i.filePrefixes, err = prefixesOf(i.source)
+		if err != nil {
+			return nil, "", err
+		}
+	}
+	return i.adopt(mapping, i.filePrefixes, 0, ordinal)
+}
+
+// A FileSession is a stored session that an import made of a whole file, or of a shorter state of it.
+type FileSession struct {
+	identity []string
+	grownTo  string
+	// IsOfEarlierRelease is set if it consists of nodes and edges instead of calls.
+	IsOfEarlierRelease bool
+}
+
+// StoredFile returns the session of the file, or nil if no import has read the file as one conversation without an id.
+func (i *Identifier) StoredFile(mapping string) (*FileSession, error) {
+	if i.Stored == nil || i.Text != nil {
+		return nil, nil
+	}
+	identity, grownTo, err := i.ofFile(mapping, 0)
+	if err != nil {
+		return nil, err
+	}
+	id := DeriveID(mapping, "session", identity...)
+	found, err := i.Stored.SessionsOrKeys([]string{id})
+	if found[id] == nil {
+		return nil, err
+	}
+	return &FileSession{identity: identity, grownTo: grownTo, IsOfEarlierRelease: found[id].ID == id}, nil
 }
 
 // ContentIdentity identifies a session by its item's digest, the number of equal items before that, and its position in
@@ -192,6 +224,12 @@ func (i *Identifier) grewAlong(s *StoredSession, prefixes []ContentDigest) (bool
 		delete(foreign, d.short())
 	}
 	return len(foreign) == 0, nil
+}
+
+func prefixesOfJSON(text []byte) []ContentDigest {
+	p := newPrefixScanner(true)
+	_, _ = p.Write(text) // never fails
+	return p.finish()
 }
 
 func prefixesOf(s input.File) ([]ContentDigest, error) {

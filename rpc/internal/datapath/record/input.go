@@ -75,6 +75,9 @@ func (w *callWriter) storeMessages(c *request.Prepared, t *matching.Cursor, firs
 		if len(run) == 0 {
 			run = m.LongestRun(i, t.EntryID)
 		}
+		if len(run) == 0 && c.Chat != nil && len(c.Turns) == 1 {
+			run = m.Run(i, w.tree.WaitingQuestion(in))
+		}
 		if len(run) == 0 && i <= m.LastReply && w.session.LacksText {
 			w.notes.Warn(recorded.ImportedReason, "masked or deleted messages of an imported session cannot be matched, so its history may be stored again")
 		}

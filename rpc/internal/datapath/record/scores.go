@@ -127,6 +127,16 @@ func (p *ScorePlanner) find(keys ...[]byte) *pb.Node {
 	return nil
 }
 
+// checkCallID refuses a score whose target is a call id that the answers of several chats have.
+func (p *ScorePlanner) checkCallID(s *pb.StoredScore) error {
+	callID := cmp.Or(s.CallId, s.ResponseId)
+	if callID == "" || s.SpanId != "" || p.draft.Node(s.ResponseId) != nil {
+		return nil
+	}
+	_, err := recorded.ResponseOfCall(p.draft.Snap.Graph, callID)
+	return err
+}
+
 // target returns the session of a score's target, or nil, and the response if the target is one.
 func (p *ScorePlanner) target(r *pb.Recording, sessionKeys [][]byte) (_ *txn.Session, response *pb.Node) {
 	s := r.GetScore()
@@ -171,6 +181,9 @@ func (p *ScorePlanner) awaitedRestore(score *pb.Node) string {
 func (p *ScorePlanner) place(n *pb.Node, sessionKeys [][]byte) error {
 	r := n.Recording
 	s := n.Recording.GetScore()
+	if err := p.checkCallID(s); err != nil {
+		return err
+	}
 	session, response := p.target(r, sessionKeys)
 	switch {
 	case response != nil && response.Type != stored.ResponseType:

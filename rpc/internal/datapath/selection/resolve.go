@@ -128,8 +128,8 @@ func (r *resolver) bySessionKey() error {
 }
 
 func (r *resolver) byCallID() error {
-	n, err := recorded.ResponseOfCall(r.view, r.ref)
-	if n != nil {
+	answers, err := recorded.AnswersWithID(r.view, r.ref)
+	for _, n := range answers {
 		r.add(nodeKind, n.Id, "call_id")
 	}
 	return err

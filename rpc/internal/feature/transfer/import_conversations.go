@@ -34,14 +34,13 @@ const (
 // findConversations returns, for each conversation, the stored sessions that it may continue, and the times of its last
 // erasure and deletion.
 func (s *Service) findConversations(ctx context.Context, list []*pb.ImportConversation) (results []*pb.ImportConversationResult, err error) {
-	err = txn.AtMost("conversations", len(list), graph.MaxImportRecords)
-	for i, c := range list {
-		err = cmp.Or(err, txn.AtMost(txn.At("conversations", i)+".id_keys", len(c.IdKeys), maxIDKeys))
-		err = cmp.Or(err, txn.AtMost(txn.At("conversations", i)+".answer_ids", len(c.AnswerIds), maxAnswerIDs))
-		err = cmp.Or(err, graph.CheckMetadata(txn.At("conversations", i)+".metadata", c.Metadata))
-	}
-	if err != nil {
+	if err := txn.AtMost("conversations", len(list), graph.MaxImportRecords); err != nil {
 		return nil, err
+	}
+	for i, c := range list {
+		if err := checkConversation(txn.At("conversations", i), c); err != nil {
+			return nil, err
+		}
 	}
 	err = txn.ViewDraft(ctx, s.Engine, func(d *txn.Draft) error {
 		d.Txn.BeginImport()
@@ -52,6 +51,14 @@ func (s *Service) findConversations(ctx context.Context, list []*pb.ImportConver
 		return err
 	})
 	return results, err
+}
+
+func checkConversation(field string, c *pb.ImportConversation) error {
+	return cmp.Or(
+		txn.AtMost(field+".id_keys", len(c.IdKeys), maxIDKeys),
+		txn.AtMost(field+".answer_ids", len(c.AnswerIds), maxAnswerIDs),
+		graph.CheckMetadata(field+".metadata", c.Metadata),
+	)
 }
 
 // conversationResult returns the result for one conversation. sessionsWithID are the imported sessions that have its id
@@ -173,8 +180,11 @@ func sessionsByConversation(st *txn.Snapshot, list []*pb.ImportConversation) (ma
 			continue
 		}
 		digests, err := digester.Of(st.Graph, n)
-		session, resolveErr := describeSession(st, n.Node)
-		if err := cmp.Or(err, resolveErr); err != nil {
+		if err != nil {
+			return nil, err
+		}
+		session, err := describeSession(st, n.Node)
+		if err != nil {
 			return nil, err
 		}
 		for _, digest := range digests {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
@@ -48,6 +49,18 @@ func (t Tree) Entries(prefix []byte, most int) (found []*pb.Node) {
 func (t Tree) Child(parentID string, digest []byte) *pb.Node {
 	for _, e := range t.Entries(graph.EntryKey(digest, parentID), 1) {
 		return e
+	}
+	return nil
+}
+
+// WaitingQuestion returns the entry of an equal prompt that no call has ended with, or nil. A chat may begin with it although
+// it is stored after other messages, if its file was imported before it showed that they are two conversations.
+func (t Tree) WaitingQuestion(question *request.Message) *pb.Node {
+	for _, e := range t.Entries(question.Digest[:graph.LookupKeyBytes/2], txn.MaxCandidates) {
+		n := t.draft.Node(stored.Entry(e).NodeId)
+		if n.GetPrompt() != nil && n.Recording.GetInferred() {
+			return e
+		}
 	}
 	return nil
 }
