@@ -66,6 +66,7 @@ func (w *callWriter) storeMessages(c *request.Prepared, t *matching.Cursor, firs
 		}
 	}
 	m := w.tree.NewMatcher(c.Turns)
+	beginsChat := c.Chat.GetCall() != nil && c.PreviousCallID == "" && len(c.Turns) == 1
 	var run []*pb.Node
 	if first > 0 {
 		run = m.Run(first, c.Turns[first].Entry)
@@ -75,7 +76,7 @@ func (w *callWriter) storeMessages(c *request.Prepared, t *matching.Cursor, firs
 		if len(run) == 0 {
 			run = m.LongestRun(i, t.EntryID)
 		}
-		if len(run) == 0 && c.Chat != nil && len(c.Turns) == 1 {
+		if len(run) == 0 && beginsChat {
 			run = m.Run(i, w.tree.WaitingQuestion(in))
 		}
 		if len(run) == 0 && i <= m.LastReply && w.session.LacksText {
