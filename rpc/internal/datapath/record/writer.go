@@ -44,10 +44,12 @@ func (w *callWriter) write(c *request.Prepared, replies []message.Message, execu
 	if !request.CheckContinued(d, w.session, c) {
 		return nil, d.Err
 	}
+	w.addMissingToolCalls(d.Node(id), c)
 	for choice := 1; choice < len(replies); choice++ {
 		alternative := *c
 		alternative.SelectReply(d.Digests(), replies, choice)
-		w.respond(&alternative, dedup.FindChoice(d, w.session, &alternative, d.Node(id)))
+		alternativeID := w.respond(&alternative, dedup.FindChoice(d, w.session, &alternative, d.Node(id)))
+		w.addMissingToolCalls(d.Node(alternativeID), &alternative)
 	}
 	linkRecalled(d, w.session, c, w.newMessages)
 	routing.ShareSubjects(d, w.session.ID)
