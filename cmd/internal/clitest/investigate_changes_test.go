@@ -122,7 +122,7 @@ func TestAnOnsetComesFirstAndFailsOnlyItsOwnCheck(t *testing.T) {
 		"": exitOK, "--check": exitOK, "--require-evidence": exitOK, "--check-onsets": exitFailed, "--check-onsets -o markdown": exitFailed,
 	} {
 		r := run(flags)
-		above, _, hasVerdict := strings.Cut(r.out, "no clear rise")
+		above, _, hasVerdict := strings.Cut(r.out, "apart from 1 ongoing onset, no clear rise")
 		if r.code != code || !hasVerdict || !strings.Contains(above, "Onset: ") {
 			t.Fatalf("%q: got %d, want %d and an onset above the verdict:\n%s%s", flags, r.code, code, r.out, r.err)
 		}
@@ -146,7 +146,7 @@ func TestAnOnsetComesFirstAndFailsOnlyItsOwnCheck(t *testing.T) {
 	}
 	for _, name := range []string{"health", "changes"} {
 		_, page := get(t, s.api, "/ui/"+name+"?service=shop&before=2025-03-15")
-		above, _, hasVerdict := strings.Cut(page, "No clear rise")
+		above, _, hasVerdict := strings.Cut(page, "Apart from 1 ongoing onset, no clear rise")
 		if !hasVerdict || !strings.Contains(above, "&lt;b&gt;`find`") || strings.Contains(page, "<b>`find`") {
 			t.Fatalf("%s: want the tool as text above the verdict:\n%s", name, page)
 		}

@@ -78,7 +78,7 @@ func (search *onsetSearch) recovery(f *fault, hour int) string {
 	if later.Clusters < minTraces || stats.Higher(during, later) > significance {
 		return ""
 	}
-	return " Then " + search.text(search.finding("", search.rowsJudging(f.factor), sideOf).Current) + "."
+	return " Just after it ended: " + search.text(search.finding("", search.rowsJudging(f.factor), sideOf).Current) + "."
 }
 
 // withdrawal returns a sentence if a group has had no trace up to an hour, although its share predicts minTraces sessions.
@@ -103,7 +103,7 @@ func (search *onsetSearch) withdrawal(f *fault, hour int) string {
 	if own.Clusters*later.Clusters < minTraces*max(1, during.Clusters) {
 		return ""
 	}
-	return " Then it was no longer used. Without it: " + search.text(search.finding("", search.rows, sideOf).Current) + "."
+	return " It was then no longer used. The other traces after that: " + search.text(search.finding("", search.rows, sideOf).Current) + "."
 }
 
 func sumOf(rows []row) (sum stats.Cluster) {

@@ -263,7 +263,7 @@ func (p *Periods) describeSpending(h *hourlyCosts, fault spendingFault) (*pb.Cha
 	recovery := ""
 	if fault.resolved != 0 {
 		f.Until = timestamppb.New(h.timeOf(fault.until))
-		recovery = fmt.Sprintf(" Then %s in 24 hours.", amount(h.sum(fault.resolved-hoursPerDay, fault.resolved)))
+		recovery = fmt.Sprintf(" After it ended: %s in 24 hours.", amount(h.sum(fault.resolved-hoursPerDay, fault.resolved)))
 	}
 	f.Detail = fmt.Sprintf("%s: %s within 24 hours, against %s on the dearest of %d earlier days.%s",
 		p.describeTime(f), amount(fault.peak), amount(fault.baseline.cost), fault.baseline.days, recovery)

@@ -176,7 +176,7 @@ func TestSpendingIsPutIntoWords(t *testing.T) {
 	for hour, want := range map[float64]string{
 		2: "Since about 1970-04-11 00:00 UTC: 202.00 USD within 24 hours, against 24.00 USD on the dearest of 14 earlier days.",
 		40: "From about 1970-04-11 00:00 UTC to 1970-04-11 06:00 UTC: 624.00 USD within 24 hours, " +
-			"against 24.00 USD on the dearest of 14 earlier days. Then 24.00 USD in 24 hours.",
+			"against 24.00 USD on the dearest of 14 earlier days. After it ended: 24.00 USD in 24 hours.",
 	} {
 		if got := spendingAt(t, p, atHour(hour)); len(got) != 1 || got[0].Detail != want {
 			t.Errorf("got %v, want %s", got, want)
