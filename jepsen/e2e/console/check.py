@@ -211,6 +211,12 @@ def rate_and_quarantine(tour: Tour) -> None:
     tour.inspect("quarantine", PAYLOADS[1])
     tour.click("Source quarantines")
     tour.inspect("quarantines", PAYLOADS[1])
+    page.go_back()
+    expect(page.get_by_role("button", name="Lift quarantine")).to_be_hidden()
+    page.get_by_text("Lift", exact=True).click()
+    tour.inspect("quarantine-lift", "returns the source")
+    tour.press("Lift quarantine")
+    expect(page.locator("main")).not_to_contain_text(PAYLOADS[1])
 
 
 def main() -> None:
