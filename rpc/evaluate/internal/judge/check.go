@@ -126,6 +126,9 @@ func (c *check) faultLocked(answer string) (string, error) {
 	if c.schema == nil {
 		return "", nil
 	}
+	if answer == "" {
+		return "The answer is not JSON: it is empty.", nil
+	}
 	value, err := decodeJSON([]byte(answer))
 	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		return fmt.Sprintf("The answer is not JSON: it has a syntax error near byte %d.", syntax.Offset), nil

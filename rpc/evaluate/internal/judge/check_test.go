@@ -26,6 +26,7 @@ func TestACheckPassesOnlyWhatMeetsAllConditions(t *testing.T) {
 		{`{"not_matches": "sk-\\w+"}`, "No key.", ""},
 		{`{"not_matches": "sk-\\w+", "max_length": 99}`, "It is sk-secret.", `matches sk-\w+`},
 		{`{"json_schema": {}}`, " [1]\n", ""},
+		{`{"json_schema": {}}`, "", "The answer is not JSON: it is empty."},
 		{`{"json_schema": {}}`, "```json\n{}\n```", "is not JSON"},
 		{`{"json_schema": {}}`, "{} {}", "is not JSON"},
 		{`{"json_schema": {"x-owner": "qa", "title": "T", "additionalProperties": false, "default": {"typo": 1}}}`, "{}", ""},
