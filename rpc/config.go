@@ -124,6 +124,8 @@ type Config struct {
 	EncryptedAtRest bool
 	// BackupKeys encrypt the backups that this node sends; nil for none.
 	BackupKeys *keyring.Keyring
+	// HasGeneratedKey reports that the static key is one that the server generated. Its backups record that.
+	HasGeneratedKey bool
 	// EncryptionStatus implements EncryptionService.Status; it may be nil.
 	EncryptionStatus func(context.Context) (*pb.EncryptionStatusResponse, error)
 	// Cluster implements ClusterService; nil disables that service.

@@ -237,7 +237,7 @@ func (s *Server) registerTransfer(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterSessionServiceServer(services, &transfer.SessionService{Transfer: transfers})
 	graphgrpc.RegisterBackupServiceServer(services, &transfer.BackupService{
 		Engine: s.engine, NodeID: cfg.NodeID, Version: cfg.Version, History: cfg.History, WaitLogApplied: cfg.WaitLogApplied,
-		EncryptedAtRest: cfg.EncryptedAtRest, BackupKeys: cfg.BackupKeys,
+		EncryptedAtRest: cfg.EncryptedAtRest, BackupKeys: cfg.BackupKeys, HasGeneratedKey: cfg.HasGeneratedKey,
 	})
 }
 

@@ -21,6 +21,8 @@ import (
 type About struct {
 	NodeID, CreatedBy string
 	Created           time.Time
+	// HasGeneratedKey is true if the server uses a generated operator key.
+	HasGeneratedKey bool
 	// Keys encrypt the backup under their active key; nil writes plaintext.
 	Keys *keyring.Keyring
 }
@@ -32,6 +34,7 @@ func HeaderOf(sys store.System, a About) *pb.BackupHeader {
 		Kind: pb.BackupKind_BACKUP_KIND_FULL, ClusterId: sys.ClusterID, Lineage: formatLineage(sys.Lineage),
 		Revision: uint64(fsm.Revision(sys)), FeatureLevel: sys.FeatureLevel, Instant: graph.Timestamp(sys.Instant),
 		NodeId: a.NodeID, Digest: digest[:], Created: timestamppb.New(a.Created), CreatedBy: a.CreatedBy,
+		HasGeneratedKey: new(a.HasGeneratedKey),
 	}
 	if a.Keys.Encrypts() {
 		h.EncryptionKeyId = a.Keys.Active().String()

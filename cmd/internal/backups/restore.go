@@ -8,6 +8,7 @@ import (
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster"
 	"github.com/globalbusinessadvisors/llm-memory-graph/cluster/identity"
+	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/setting"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/backup"
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
@@ -37,9 +38,12 @@ type Restored struct {
 	backup.Choice
 	// Folder is the directory that was created.
 	Folder string
+	// CreatedOperatorKey is true if the directory got a new operator key.
+	CreatedOperatorKey bool
 }
 
-// Run performs the restore. On failure it leaves nothing in the directory.
+// Run performs the restore. On failure it leaves no data in the directory. If the backup's server had a generated
+// operator key, the directory has one before a server can start on it.
 func (r Restore) Run() (done Restored, err error) {
 	done.Folder = r.Into.Folder
 	fetched := identity.Folder(r.Into.Folder).Fetched()
@@ -52,10 +56,25 @@ func (r Restore) Run() (done Restored, err error) {
 		if done.Choice, err = r.choose(); err != nil {
 			return 0, err
 		}
-		return done.Issued, errors.Join(r.fill(rows, done.Choice), os.RemoveAll(fetched))
+		if err := errors.Join(r.fill(rows, done.Choice), os.RemoveAll(fetched)); err != nil {
+			return 0, err
+		}
+		if done.Full.Header.GetHasGeneratedKey() {
+			done.CreatedOperatorKey, err = r.ensureOperatorKey()
+		}
+		return done.Issued, err
 	}
 	done.Restored, err = r.Into.Run()
 	return done, err
+}
+
+func (r Restore) ensureOperatorKey() (created bool, err error) {
+	path := filepath.Join(r.Into.Folder, identity.OperatorKeyName)
+	created, err = setting.EnsureSecretFile(path)
+	if err != nil {
+		return false, fmt.Errorf("operator key %s: %w", path, err)
+	}
+	return created, nil
 }
 
 func (r Restore) fetch(folder string) (path string, err error) {

@@ -82,13 +82,62 @@ func TestACopyOfADataDirectoryKeepsTheGeneratedKey(t *testing.T) {
 	s := startDev(t, on(dir)...)
 	mustAt(t, s.api, "backup", "create", "-o", backup)
 	s.stop(t)
-	wantAll(t, execute(t, "", "backup", "restore", backup, "--data-dir", t.TempDir()).out, "a generated one is not restored")
+	open := t.TempDir()
+	r := execute(t, "", "backup", "restore", backup, "--data-dir", open)
+	if r.code != exitOK || config.HasOperatorKey(open) || strings.Contains(r.out+r.err, "operator key") {
+		t.Errorf("the restore of an open server: got %+v, want no operator key", r)
+	}
 
 	restored, salvaged := t.TempDir(), t.TempDir()
 	writeFile(t, config.OperatorKeyFile(restored), goodSecret)
 	wantAll(t, execute(t, "", "backup", "restore", backup, "--data-dir", restored).out, "kept: operator.key")
 	wantAll(t, execute(t, "", "check", "--data-dir", restored, "--salvage", salvaged).out, "copied")
 	wantAll(t, execute(t, "", "key", "show", "--data-dir", salvaged).out, goodSecret)
+}
+
+func TestARestoredServerRequiresAKeyIfItsSourceDid(t *testing.T) {
+	dir, backup := t.TempDir(), filepath.Join(t.TempDir(), "full.mgb")
+	writeFile(t, config.OperatorKeyFile(dir), goodSecret)
+	s := startDev(t, on(dir)...)
+	mustAt(t, s.api, "backup", "create", "-o", backup, "--api-key-file", config.OperatorKeyFile(dir))
+	s.stop(t)
+
+	restored := t.TempDir()
+	wantAll(t, execute(t, "", "backup", "restore", backup, "--data-dir", restored).out, "changed: ", "key show --data-dir")
+	newKey := strings.TrimSpace(execute(t, "", "key", "show", "--data-dir", restored).out)
+	s = startDev(t, on(restored)...)
+	for _, key := range []string{"", goodSecret, newKey} {
+		r := runWith(t, map[string]string{cli.APIKeyVariable: key}, []string{"session", "list", "--address", s.api})
+		if isNewKey := key != "" && key == newKey; (r.code == exitOK) != isNewKey {
+			t.Errorf("with the key %q: got %+v, want only %q accepted", key, r, newKey)
+		}
+	}
+	s.stop(t)
+
+	kept := t.TempDir()
+	writeFile(t, config.OperatorKeyFile(kept), goodSecret)
+	wantAll(t, execute(t, "", "backup", "restore", backup, "--data-dir", kept).out, "kept: operator.key")
+	wantAll(t, execute(t, "", "key", "show", "--data-dir", kept).out, goodSecret)
+}
+
+func TestANodeWithAGeneratedKeyRefusesToStartOpen(t *testing.T) {
+	dir := t.TempDir()
+	keyFile := config.OperatorKeyFile(dir)
+	writeFile(t, keyFile, goodSecret)
+	env := map[string]string{"CLUSTER_SECRET": goodSecret}
+	node := []string{"server", "--peer-addr", "127.0.0.1:0", "--gossip-addr", "127.0.0.1:0", "--bootstrap-expect", "1"}
+	r := runWith(t, env, node, on(dir))
+	wantAll(t, r.err, keyFile, "--api-keys-file", "API_KEY_REQUIRED=false")
+	if r.code == exitOK {
+		t.Errorf("without credential settings: %+v", r)
+	}
+	for _, flags := range []string{
+		"--api-keys-file " + keyFile, "--api-key-required=false", "--oidc-issuer http://127.0.0.1:1 --oidc-audience graph",
+	} {
+		if r := runWith(t, env, node, on(dir, strings.Fields(flags+" --print-config")...)); r.code != exitOK {
+			t.Errorf("%s: %+v", flags, r)
+		}
+	}
 }
 
 func TestTheSampleLoadsBehindAGeneratedKey(t *testing.T) {

@@ -53,6 +53,7 @@ func TestProcess(t *testing.T) {
 		{"backups make a new cluster", backupsMakeANewCluster},
 		{"a leader takes backups", leaderTakesBackups},
 		{"a restored server erases first", restoredServerErasesFirst},
+		{"a scheduled backup records the generated key", scheduledBackupRecordsTheGeneratedKey},
 		{"canaries are nowhere", canariesAreNowhere},
 		{"canaries are found without protection", canariesAreFoundWithoutProtection},
 		{"a cluster is encrypted node by node", aClusterIsEncryptedNodeByNode},

@@ -203,7 +203,7 @@ func (c *Config) Validate() error {
 	return errors.Join(append(problems, c.Node(nil, nil).Validate(), c.API(nil).Validate(), c.Plugins.Validate(), c.memory.validate(),
 		c.Peers.validate(c), c.credentials.validate(), c.Tracing.validate(), c.Registry.validate(), c.Archive.validate(),
 		c.Backups.validate(), c.Observatory.validate(), c.Embedding.validate(), c.Extraction.validate(), c.Evaluation.validate(),
-		c.Alerts.validate(), c.validateExposure())...)
+		c.Alerts.validate(), c.validateExposure(), c.validateKeyOfNode())...)
 }
 
 // Node returns the configuration of the Raft node. The node calls fail when it cannot continue.
@@ -261,6 +261,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	cfg.Credentials.Required = cfg.Credentials.Required || c.requiresGeneratedKey()
 	cfg.EncryptedAtRest = c.Encryption.Keys.Encrypts()
 	cfg.BackupKeys = c.Encryption.Keys
+	cfg.HasGeneratedKey = c.HasGeneratedKey()
 	cfg.IsOnePersons = c.IsOnePersons
 	cfg.SearchOff = !bool(c.search)
 	cfg.IndexStepBytes = c.Memory().indexStep

@@ -18,6 +18,8 @@ const APIKeysVariable = "API_KEYS"
 // Credentials holds the settings of authentication.
 type Credentials struct {
 	keysFile string
+	// isKeysFileGenerated is true if no setting named keysFile.
+	isKeysFileGenerated bool
 	// keysFromEnv is the value of API_KEYS.
 	keysFromEnv string
 	required    autoBool

@@ -2,6 +2,7 @@ package config
 
 // This file keeps an API that listens beyond loopback from being open by default. The key that a server generates for
 // that stays in force when other settings change: behind a proxy on loopback, the same callers still reach the server.
+// A cluster node cannot use such a key, so it refuses to start open on a directory that has one.
 
 import (
 	"errors"
@@ -26,10 +27,14 @@ func HasOperatorKey(dataDir string) bool {
 // IsLoopbackHost reports whether only this machine can reach a host. Any name but localhost may resolve to more.
 func IsLoopbackHost(host string) bool { return host == "localhost" || net.ParseIP(host).IsLoopback() }
 
+// isAccessDecided reports whether a setting says who may call the API.
+func (c *Config) isAccessDecided() bool {
+	return c.credentials.required.given || c.credentials.hasSource(c.TLS.ClientCAFile != "")
+}
+
 // isExposed reports whether the API listens beyond loopback, and no setting says who may call it.
 func (c *Config) isExposed() bool {
-	isDecided := c.credentials.required.given || c.credentials.hasSource(c.TLS.ClientCAFile != "")
-	return !isDecided && c.GRPCHost != "" && !IsLoopbackHost(c.GRPCHost)
+	return !c.isAccessDecided() && c.GRPCHost != "" && !IsLoopbackHost(c.GRPCHost)
 }
 
 // isOpenedOnPurpose reports whether API_KEY_REQUIRED=false is the only credential setting. Such a server accepts any
@@ -50,6 +55,11 @@ func (c *Config) GeneratedKeyFile() string {
 	return OperatorKeyFile(c.DataDir)
 }
 
+// HasGeneratedKey reports whether the server uses a generated key, both before and after UseGeneratedKey.
+func (c *Config) HasGeneratedKey() bool {
+	return c.credentials.isKeysFileGenerated || c.GeneratedKeyFile() != ""
+}
+
 // requiresGeneratedKey reports whether the server refuses callers without a credential even if no setting says so.
 func (c *Config) requiresGeneratedKey() bool {
 	return c.isExposed() || c.GeneratedKeyFile() != "" && !c.credentials.isOptional()
@@ -68,6 +78,17 @@ func (c *Config) validateExposure() error {
 		"`memory-graph key generate`, or set API_KEY_REQUIRED=false to make every caller an operator", c.GRPCHost, reason, APIKeysVariable)
 }
 
+// validateKeyOfNode refuses a cluster node that would open the data of a server that required its generated key.
+func (c *Config) validateKeyOfNode() error {
+	wouldBeOpen := c.Peers.Enabled() && !c.isAccessDecided() && !c.isExposed() // validateExposure refuses an exposed one
+	if !wouldBeOpen || !HasOperatorKey(c.DataDir) {
+		return nil
+	}
+	return fmt.Errorf("this server required the generated key in %s, but a cluster node does not use it: copy that file "+
+		"to every node and name it in --api-keys-file, or set API_KEY_REQUIRED=false to make every caller an operator",
+		OperatorKeyFile(c.DataDir))
+}
+
 // UseGeneratedKey creates the file of GeneratedKeyFile unless it exists, and makes it the file of static keys. path is
 // "" if the server uses no such key. The caller must hold the lock of the data directory.
 func (c *Config) UseGeneratedKey() (path string, created bool, err error) {
@@ -83,6 +104,7 @@ func (c *Config) UseGeneratedKey() (path string, created bool, err error) {
 		return "", false, fmt.Errorf("operator key %s: %w", path, err)
 	}
 	c.credentials.keysFile = path
+	c.credentials.isKeysFileGenerated = true
 	return path, created, nil
 }
 

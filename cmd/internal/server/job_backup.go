@@ -37,6 +37,8 @@ type backupJob struct {
 	keys      *keyring.Keyring
 	depot     *depot.Depot
 	scheduler *depot.Keeper
+	// hasGeneratedKey is recorded in each backup.
+	hasGeneratedKey bool
 	// before must succeed before a backup is taken: that of a restored graph could hold erased data.
 	before func(context.Context) error
 	// onResult receives the result of each attempt.
@@ -50,6 +52,7 @@ type backupJob struct {
 func (d *backupJob) open(cfg *config.Config) (err error) {
 	d.version = cfg.Version
 	d.keys = cfg.Encryption.Keys
+	d.hasGeneratedKey = cfg.HasGeneratedKey()
 	c := cfg.Backups
 	if c.To == "" {
 		return nil
@@ -130,7 +133,10 @@ func (d *backupJob) snapshot(ctx context.Context) (depot.State, error) {
 	return depot.State{
 		Lineage: fmt.Sprintf("%08x", sys.Lineage), Revision: uint64(fsm.Revision(sys)), Close: snap.Close,
 		Write: func(w io.Writer) error {
-			about := backup.About{NodeID: d.node.Identity().NodeID, CreatedBy: d.version, Created: time.Now(), Keys: d.keys}
+			about := backup.About{
+				NodeID: d.node.Identity().NodeID, CreatedBy: d.version, Created: time.Now(), Keys: d.keys,
+				HasGeneratedKey: d.hasGeneratedKey,
+			}
 			_, err := backup.Full(w, snap, about)
 			return err
 		},

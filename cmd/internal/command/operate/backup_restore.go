@@ -65,7 +65,9 @@ receipts that --receipts names and those stored with the backup. Without any rec
 
 A backup holds the retention policies, but no archives. The command names each policy that deletes sessions.
 With --pause-retention, none expires until you run cluster jobs resume retention.
-A backup holds no generated operator key either. To keep the key, copy operator.key into the directory.
+
+If the backup's server had a generated operator key, the directory gets a new one, which the server requires.
+To keep the old key instead, copy operator.key into the directory first.
 
 Records, ids, timestamps, counters and idempotency records are those of the backup. The cluster id and the
 lineage (the cluster epoch) are new, and revisions start above all revisions of the source, so old page tokens
@@ -183,6 +185,8 @@ type RestoreResult struct {
 	Key string `json:"encryption_key,omitempty"`
 	// KeptOperatorKey is true if the directory already had a generated operator key.
 	KeptOperatorKey bool `json:"kept_operator_key"`
+	// CreatedOperatorKey is true if the restore generated one, because the backup's server had one.
+	CreatedOperatorKey bool `json:"created_operator_key"`
 	// Source identifies the restored state in its original cluster.
 	Source struct {
 		ClusterID string `json:"cluster_id"`
@@ -238,13 +242,18 @@ func restore(ctx context.Context, p *cli.Program, r backups.Restore, f restoreFl
 	if f.keys.Encrypts() {
 		result.Key = f.keys.Active().String()
 	}
-	result.KeptOperatorKey = config.HasOperatorKey(f.dataDir)
+	result.CreatedOperatorKey = done.CreatedOperatorKey
+	result.KeptOperatorKey = config.HasOperatorKey(f.dataDir) && !done.CreatedOperatorKey
 	result.BackupTo = f.from
 	result.Receipts = receipts.used
 	result.ErasedSessions = receipts.replay.Sessions
 	receipts.report()
 	result.restoredRetention = retention
 	retention.report(receipts.warn)
+	if done.Full.Header.HasGeneratedKey == nil && !result.KeptOperatorKey {
+		receipts.warn("a backup from before 0.11.0 does not record whether its server had a generated operator key. If it had, "+
+			"copy operator.key to %s before the start, or a server on loopback requires no key.", config.OperatorKeyFile(f.dataDir))
+	}
 	for _, module := range modules {
 		receipts.warn("the enabled plugin %s is not part of a backup: put its module into --plugin-dirs, or run "+
 			"memory-graph plugin install after the start. Until then, calls that need it are refused.", module)
@@ -297,10 +306,13 @@ func RestoredText(r RestoreResult) string {
 		production = "add --backup-to " + render.QuoteValue(r.BackupTo) + " only if this replaces the original cluster. " +
 			"Never give it to a test copy: later restores would apply that copy's erasures"
 	}
-	operatorKey := "a generated one is not restored: copy operator.key into the directory, " +
-		"or the server generates another, and on loopback requires none"
-	if r.KeptOperatorKey {
+	operatorKey := ""
+	switch {
+	case r.KeptOperatorKey:
 		operatorKey = "kept: operator.key was in the directory"
+	case r.CreatedOperatorKey:
+		operatorKey = "changed: give your clients the key from `memory-graph key show --data-dir " + render.QuoteValue(r.Folder) +
+			"`, or replace operator.key with the old file"
 	}
 	return render.Fields(
 		"directory", r.Folder,

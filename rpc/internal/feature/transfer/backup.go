@@ -47,6 +47,7 @@ type BackupService struct {
 	WaitLogApplied  func(context.Context) error
 	EncryptedAtRest bool
 	BackupKeys      *keyring.Keyring
+	HasGeneratedKey bool
 
 	// inFlight counts the running full backups.
 	inFlight atomic.Int64
@@ -66,7 +67,7 @@ func (b *BackupService) Create(req *pb.CreateBackupRequest, stream grpc.ServerSt
 		return err
 	}
 	defer st.Close()
-	about := backup.About{NodeID: b.NodeID, CreatedBy: b.Version, Created: time.Now()}
+	about := backup.About{NodeID: b.NodeID, CreatedBy: b.Version, Created: time.Now(), HasGeneratedKey: b.HasGeneratedKey}
 	if !req.GetPlaintext() {
 		about.Keys = b.BackupKeys
 	}

@@ -388,6 +388,8 @@ type BackupHeader struct {
 	// Of an encrypted file: the id of its key, 8 hexadecimal digits, and the 16 random bytes from which its subkey is derived.
 	EncryptionKeyId string `protobuf:"bytes,11,opt,name=encryption_key_id,json=encryptionKeyId,proto3" json:"encryption_key_id,omitempty"`
 	EncryptionSalt  []byte `protobuf:"bytes,12,opt,name=encryption_salt,json=encryptionSalt,proto3" json:"encryption_salt,omitempty"`
+	// Of a full backup: whether its server used a generated operator key, which no backup holds. Absent before 0.11.0.
+	HasGeneratedKey *bool `protobuf:"varint,13,opt,name=has_generated_key,json=hasGeneratedKey,proto3,oneof" json:"has_generated_key,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -504,6 +506,13 @@ func (x *BackupHeader) GetEncryptionSalt() []byte {
 		return x.EncryptionSalt
 	}
 	return nil
+}
+
+func (x *BackupHeader) GetHasGeneratedKey() bool {
+	if x != nil && x.HasGeneratedKey != nil {
+		return *x.HasGeneratedKey
+	}
+	return false
 }
 
 // BackupTrailer ends a file.
@@ -667,7 +676,7 @@ const file_llm_memory_graph_v1_backup_proto_rawDesc = "" +
 	"\vBackupEntry\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x16\n" +
-	"\x06digest\x18\x03 \x01(\fR\x06digest\"\xce\x03\n" +
+	"\x06digest\x18\x03 \x01(\fR\x06digest\"\x95\x04\n" +
 	"\fBackupHeader\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.llm.memory.graph.v1.BackupKindR\x04kind\x12\x1d\n" +
 	"\n" +
@@ -683,7 +692,9 @@ const file_llm_memory_graph_v1_backup_proto_rawDesc = "" +
 	"created_by\x18\n" +
 	" \x01(\tR\tcreatedBy\x12*\n" +
 	"\x11encryption_key_id\x18\v \x01(\tR\x0fencryptionKeyId\x12'\n" +
-	"\x0fencryption_salt\x18\f \x01(\fR\x0eencryptionSalt\"\xdd\x02\n" +
+	"\x0fencryption_salt\x18\f \x01(\fR\x0eencryptionSalt\x12/\n" +
+	"\x11has_generated_key\x18\r \x01(\bH\x00R\x0fhasGeneratedKey\x88\x01\x01B\x14\n" +
+	"\x12_has_generated_key\"\xdd\x02\n" +
 	"\rBackupTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x14\n" +
 	"\x05nodes\x18\x02 \x01(\x04R\x05nodes\x12\x14\n" +
@@ -755,6 +766,7 @@ func file_llm_memory_graph_v1_backup_proto_init() {
 	if File_llm_memory_graph_v1_backup_proto != nil {
 		return
 	}
+	file_llm_memory_graph_v1_backup_proto_msgTypes[5].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
