@@ -43,13 +43,7 @@ type restoreFlags struct {
 	pauseRetention bool
 }
 
-func newBackupRestoreCommand(p *cli.Program) *cobra.Command {
-	var f restoreFlags
-	var keys keyFlag
-	cmd := &cobra.Command{
-		Use:   "restore [FILE|DIR|URL|-]",
-		Short: "Restore a backup into the data directory of a new cluster",
-		Long: `Restore a full backup into an empty directory, which becomes the data directory of a new cluster. With
+const restoreHelp = `Restore a full backup into an empty directory, which becomes the data directory of a new cluster. With
 --follow, also replay the increments in that backup directory; without FILE, its latest suitable full backup
 is used. --until stops at a revision, or at the last command at or before a time. The command works offline:
 afterwards, start a server on the directory and let other nodes join it.
@@ -72,7 +66,15 @@ To keep the old key instead, copy operator.key into the directory first.
 Records, ids, timestamps, counters and idempotency records are those of the backup. The cluster id and the
 lineage (the cluster epoch) are new, and revisions start above all revisions of the source, so old page tokens
 and event ids fail with LINEAGE_CHANGED. A corrupt or incomplete backup is refused. If a restore is
-interrupted, no server starts on the directory, and running the command again starts over.`,
+interrupted, no server starts on the directory, and running the command again starts over.`
+
+func newBackupRestoreCommand(p *cli.Program) *cobra.Command {
+	var f restoreFlags
+	var keys keyFlag
+	cmd := &cobra.Command{
+		Use:   "restore [FILE|DIR|URL|-]",
+		Short: "Restore a backup into the data directory of a new cluster",
+		Long:  restoreHelp,
 		Example: `  memory-graph backup restore monday.mgb --data-dir ./restored
   memory-graph backup restore monday.mgb --receipts ./receipts --data-dir ./restored
   memory-graph backup restore s3://bucket/prefix --data-dir ./restored
