@@ -147,3 +147,28 @@ func TestAPageStaysSmallWithLargePhotos(t *testing.T) {
 		}
 	}
 }
+
+func TestACopiedItemKeepsItsUploadUntilItsUserIsErased(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	w := f.web(nil)
+	portrait := photo(strings.Repeat("\x00portrait", 150_000))
+	call := f.sendUpload("ada", "0af7651916cd43dd8448eb211c80319c", portrait)
+	for _, name := range []string{"put", "added"} {
+		w.call("POST /v1/datasets", message.JSONText(obj{"name": name})).want(200)
+	}
+	w.call("POST /v1/dataset-items", message.JSONText(obj{"dataset": "put", "source_response_id": call.ResponseId})).want(200)
+	datasets := graphgrpc.NewDatasetServiceClient(f.conn)
+	must[*pb.AddDatasetItemsResponse](t)(datasets.AddItems(f.ctx(), &pb.AddDatasetItemsRequest{Dataset: "added", Ids: []string{call.ResponseId}}))
+	w.call("DELETE /v1/sessions/"+call.SessionId, "").want(200)
+	for _, name := range []string{"put", "added"} {
+		w.call("GET /v1/dataset-items?chat_request=true&dataset="+name, "").want(200, portrait.encoded())
+		if name == "put" { // the other item must not depend on this one's copy
+			w.call("DELETE /v1/datasets/put", "").want(200)
+		}
+	}
+	f.eraseNow(eraseUser("ada"))
+	if found := f.remains("portrait"); found != nil {
+		t.Errorf("not erased: %v", found)
+	}
+}

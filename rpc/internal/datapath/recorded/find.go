@@ -83,7 +83,9 @@ func AnswersWithID(v graph.View, callID string) (answers []*pb.Node, err error) 
 		if err != nil {
 			return nil, err
 		}
-		isVersionOf := func(newer *pb.Node) bool { return newer.SessionId == n.SessionId || !IsFromChat(newer) && !IsFromChat(n.Node) }
+		isVersionOf := func(newer *pb.Node) bool {
+			return newer.SessionId == n.SessionId || !IsFromChat(newer) && !IsFromChat(n.Node)
+		}
 		if !slices.ContainsFunc(answers, isVersionOf) {
 			answers = append(answers, n.Node)
 		}

@@ -94,3 +94,31 @@ func StoredPiece(d *txn.Draft, session *txn.Session, id string, index uint32) (n
 	d.OK(err)
 	return n.GetId()
 }
+
+// PutItemMedia plans a dataset item's copy of a file. That copy is outside any session.
+func PutItemMedia(d *txn.Draft, m *pb.Media, itemID string) {
+	for i, n := range MediaPieces(m, "") {
+		if key := stored.PlainKey("media of item", m.MediaId, itemID, strconv.Itoa(i)); d.Newest(key) == nil {
+			stored.AddKey(n, key)
+			n.Recording.Origin = &pb.Origin{SourceIds: []string{stored.ItemNodeID(itemID)}}
+			d.Put(n, "").Continued = false
+		}
+	}
+}
+
+const mediaPieceBytes = 512 << 10
+
+// MediaPieces returns the nodes of a new copy of a file. Even an empty file has one node.
+func MediaPieces(m *pb.Media, traceID string) (pieces []*pb.Node) {
+	count := uint32(max(0, len(m.Data)-1)/mediaPieceBytes + 1) // #nosec G115 -- a request is bounded
+	for i := range count {
+		rest := m.Data[i*mediaPieceBytes:]
+		piece := &pb.MediaPiece{
+			MediaId: m.MediaId, ContentType: m.ContentType, Index: i, Count: count, Data: rest[:min(len(rest), mediaPieceBytes)], TraceId: traceID,
+		}
+		recording := &pb.Recording{Kind: &pb.Recording_Media{Media: piece}, Keys: [][]byte{PieceKey(m.MediaId, i)}}
+		pieces = append(pieces, &pb.Node{Id: txn.NewID(), Type: stored.MediaType, Recording: recording})
+	}
+	stored.AddKey(pieces[count-1], MediaKey(m.MediaId))
+	return pieces
+}

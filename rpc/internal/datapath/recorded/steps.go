@@ -31,7 +31,8 @@ func (p *Prompts) findSteps(x *Exchange) map[string]bool {
 	for _, call := range slices.SortedStableFunc(slices.Values(x.Calls), compareStarts) {
 		w.add(call)
 	}
-	if len(w.asking) == 0 || len(w.asking) == 1 && !isLabel(contentOf(w.asking[0])) {
+	isPlainCall := len(w.asking) == 1 && !isLabel(contentOf(w.asking[0]))
+	if len(w.asking) == 0 || isPlainCall {
 		return nil
 	}
 	w.Answer = w.findAnswer()
@@ -45,14 +46,15 @@ func (p *Prompts) findSteps(x *Exchange) map[string]bool {
 	isOneTurn := !isDialogue && (hasQuestion || w.isOfChat(w.Answer))
 	opening := w.opening(question, hasQuestion || isOneTurn)
 	hasOtherDialogue := w.keepDialogues(opening, isOneTurn && hasQuestion)
-	if question == "" || hasQuestion || isDialogue || hasOtherDialogue || !w.isStray(opening) {
+	mayBeStray := question != "" && !hasQuestion && !isDialogue && !hasOtherDialogue
+	if !mayBeStray || !w.isStray(opening) {
 		w.keep(history)
 	} else if opening.Node != nil {
 		w.Answer = opening
 	}
 	delete(w.steps, promptID(opening))
 	for _, call := range w.asking {
-		if w.isJust(call, question) || !isOneTurn && w.isTurn(call) {
+		if w.isOnlyQuestion(call, question) || !isOneTurn && w.isTurn(call) {
 			delete(w.steps, promptID(call))
 		}
 	}
@@ -129,7 +131,8 @@ func (w *workflow) statedQuestion() string {
 	return text
 }
 
-func (w *workflow) isJust(call stored.Node, question string) bool {
+// isOnlyQuestion reports whether the prompt of a call is the question and nothing else.
+func (w *workflow) isOnlyQuestion(call stored.Node, question string) bool {
 	return question != "" && letters(graph.WithoutRecalled(w.promptOf(call))) == letters(question)
 }
 
@@ -158,10 +161,10 @@ func (w *workflow) answerOfChat() stored.Node {
 	return w.Answer
 }
 
-// opening returns the call that got the user's first message, or zero. That is the prompt that is just the question. If
-// the answer's conversation may lack that message, it is else the first prompt that can hold it.
+// opening returns the call that got the user's first message, or zero. That is the call whose prompt is only the question.
+// Without such a call, and unless the answer's conversation has that message, it is the first call whose prompt can hold it.
 func (w *workflow) opening(question string, isInAnswer bool) stored.Node {
-	i := slices.IndexFunc(w.asking, func(n stored.Node) bool { return w.isJust(n, question) })
+	i := slices.IndexFunc(w.asking, func(n stored.Node) bool { return w.isOnlyQuestion(n, question) })
 	if question == "" && !isInAnswer {
 		i = slices.IndexFunc(w.asking, w.isOfChat)
 	}

@@ -43,7 +43,8 @@ func (s *Service) AddItems(ctx context.Context, req *pb.AddDatasetItemsRequest) 
 	var planned *pb.AddDatasetItemsResponse
 	var next int
 	var cases caseSet
-	return write(ctx, s, nil, change[*pb.AddDatasetItemsResponse]{
+	var uploads []itemUpload
+	reply, err := write(ctx, s, nil, change[*pb.AddDatasetItemsResponse]{
 		lock: req.Dataset,
 		plan: func(p *planner) {
 			planned = proto.CloneOf(total)
@@ -55,6 +56,7 @@ func (s *Service) AddItems(ctx context.Context, req *pb.AddDatasetItemsRequest) 
 			for next = 0; next < min(len(ids), planSteps) && p.err == nil && !p.full(); next++ {
 				p.addCall(req, ids[next], seen, cases, planned)
 			}
+			uploads = append(uploads, p.uploads...)
 			p.plan.Final = next == len(ids)
 			p.plan.Atomic = len(p.plan.Steps) > 0
 			p.plan.ResultID = ""
@@ -65,6 +67,8 @@ func (s *Service) AddItems(ctx context.Context, req *pb.AddDatasetItemsRequest) 
 		},
 		reply: func(*reader, *pb.Node) *pb.AddDatasetItemsResponse { return total },
 	})
+	copyErr := s.copyUploads(ctx, uploads) // also for the items that were stored before an error
+	return reply, cmp.Or(err, copyErr)
 }
 
 // selectCalls returns the ids of the selected calls, and the warnings of their list.

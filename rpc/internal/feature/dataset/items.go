@@ -101,16 +101,22 @@ func (s *Service) PutItem(ctx context.Context, req *pb.DatasetItem) (*pb.Dataset
 	if req.Json != nil && cmp.Or(req.Input, req.ExpectedOutput, req.Metadata, req.Variables) != nil {
 		return nil, graph.Invalidf("json", "cannot be combined with input, expected_output, metadata or variables")
 	}
-	return write(ctx, s, req, change[*pb.DatasetItem]{
+	var uploads []itemUpload
+	item, err := write(ctx, s, req, change[*pb.DatasetItem]{
 		lock: req.Id,
 		plan: func(p *planner) {
 			if txn.CallOf(ctx).RefuseErased {
 				s.refuseErasedItem(p.reader, req)
 			}
 			p.putItem(req)
+			uploads = p.uploads
 		},
 		reply: func(r *reader, n *pb.Node) *pb.DatasetItem { return r.showItem(n, req.Json != nil) },
 	})
+	if err != nil {
+		return nil, err
+	}
+	return item, s.copyUploads(ctx, uploads)
 }
 
 // putItem plans to create or update an item, and returns the item as it will be stored.
@@ -139,12 +145,13 @@ func (p *planner) putItem(req *pb.DatasetItem) *pb.StoredDatasetItem {
 	it.Archived = *cmp.Or(req.Archived, &it.Archived)
 	it.Incomplete = it.Incomplete && values.Input == ""
 	it.Inferred = it.Inferred && values.Input == ""
+	copiesCall := source != nil && values.Input == "" && it.Input == ""
 	if source != nil {
 		it.SourceResponseId = source.Response.Id
 		p.deriveFrom(n, source.Response.SessionId)
-		if values.Input == "" && it.Input == "" {
-			p.copyCall(source, it, values)
-		}
+	}
+	if copiesCall {
+		p.copyCall(source, it, values)
 	}
 	p.belongTo(n, dataset)
 	p.deriveFromTrace(n, req.SourceTraceId)
@@ -156,6 +163,9 @@ func (p *planner) putItem(req *pb.DatasetItem) *pb.StoredDatasetItem {
 	}
 	p.setVariables(n, values.Variables)
 	p.setSubjects(n, values.Metadata, it.Metadata)
+	if copiesCall {
+		p.noteUploads(n)
+	}
 	lists := [][]byte{allItems.of(dataset), allItems.of("")}
 	if !it.Archived {
 		lists = append(lists, activeItems.of(dataset), activeItems.of(""))

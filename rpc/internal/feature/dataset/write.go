@@ -28,6 +28,8 @@ type planner struct {
 	txn   *txn.Txn
 	plan  *txn.Plan
 	bytes int
+	// uploads are those of the items that the plan copies from calls.
+	uploads []itemUpload
 }
 
 // A change is the work of a request.

@@ -7,7 +7,6 @@ package trace
 import (
 	"cmp"
 	"encoding/base64"
-	"strconv"
 	"strings"
 	"time"
 
@@ -20,8 +19,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 )
-
-const mediaPieceBytes = 512 << 10
 
 // putMedia stores a file for the trace or the dataset item that a request names, and replaces m.Data with the content
 // as plugins changed it.
@@ -40,7 +37,7 @@ func putMedia(t *txn.Txn, m *pb.Media, to *pb.PutMediaRequest) error {
 	_, err = t.Run(func(snap *txn.Snapshot) (*txn.Plan, error) {
 		d := txn.NewDraft(t, snap)
 		if to.TraceId == "" {
-			putItemMedia(d, m, to.DatasetItemId)
+			recorded.PutItemMedia(d, m, to.DatasetItemId)
 		} else if err := putTraceMedia(d, m, to, binary); err != nil {
 			return nil, err
 		}
@@ -84,7 +81,7 @@ func putTraceMedia(d *txn.Draft, m *pb.Media, to *pb.PutMediaRequest, binary boo
 			return err
 		}
 	}
-	pieces := mediaPieces(m, to.TraceId)
+	pieces := recorded.MediaPieces(m, to.TraceId)
 	stored.AddKey(pieces[0], recorded.TraceMediaKey(to.TraceId))
 	for i, n := range pieces {
 		n.SessionId = session.ID
@@ -93,30 +90,4 @@ func putTraceMedia(d *txn.Draft, m *pb.Media, to *pb.PutMediaRequest, binary boo
 		}
 	}
 	return nil
-}
-
-// putItemMedia plans a dataset item's copy of a file. That copy is outside any session.
-func putItemMedia(d *txn.Draft, m *pb.Media, itemID string) {
-	for i, n := range mediaPieces(m, "") {
-		if key := stored.PlainKey("media of item", m.MediaId, itemID, strconv.Itoa(i)); d.Newest(key) == nil {
-			stored.AddKey(n, key)
-			n.Recording.Origin = &pb.Origin{SourceIds: []string{stored.ItemNodeID(itemID)}}
-			d.Put(n, "").Continued = false
-		}
-	}
-}
-
-// mediaPieces returns the nodes of a new copy of a file. Even an empty file has one node.
-func mediaPieces(m *pb.Media, traceID string) (pieces []*pb.Node) {
-	count := uint32(max(0, len(m.Data)-1)/mediaPieceBytes + 1) // #nosec G115 -- a request is bounded
-	for i := range count {
-		rest := m.Data[i*mediaPieceBytes:]
-		piece := &pb.MediaPiece{
-			MediaId: m.MediaId, ContentType: m.ContentType, Index: i, Count: count, Data: rest[:min(len(rest), mediaPieceBytes)], TraceId: traceID,
-		}
-		recording := &pb.Recording{Kind: &pb.Recording_Media{Media: piece}, Keys: [][]byte{recorded.PieceKey(m.MediaId, i)}}
-		pieces = append(pieces, &pb.Node{Id: txn.NewID(), Type: stored.MediaType, Recording: recording})
-	}
-	stored.AddKey(pieces[count-1], recorded.MediaKey(m.MediaId))
-	return pieces
 }
