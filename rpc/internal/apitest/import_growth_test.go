@@ -139,3 +139,23 @@ func TestAnAnswerIDThatTwoChatsHaveIsRefused(t *testing.T) {
 		}
 	}
 }
+
+func TestWhatAnImportedAnswerSawIsInferred(t *testing.T) {
+	t.Parallel()
+	r := chatRig{startNodes(t, 1)[0]}
+	r.importChats(`[{"role":"user","content":"When?"},{"role":"assistant","id":"first","content":"Noon."},
+		{"role":"user","content":"Where?"},{"role":"assistant","id":"second","content":"Here."}]`, importer.Options{})
+	why := graphgrpc.NewProvenanceServiceClient(r.conn)
+	for id, direction := range map[string]string{"second": "upstream", "first": "downstream"} {
+		reply := must[*pb.ProvenanceResponse](t)(why.Provenance(r.ctx(), &pb.ProvenanceRequest{NodeId: id, Direction: direction}))
+		saw := slices.DeleteFunc(reply.Edges, func(e *pb.ProvenanceEdge) bool { return e.Relation != "saw" })
+		if len(saw) == 0 || slices.ContainsFunc(saw, func(e *pb.ProvenanceEdge) bool { return !e.Inferred }) {
+			t.Errorf("%s of %s: %v", direction, id, saw)
+		}
+	}
+	request := &pb.CreateQuarantineRequest{NodeId: "first", Reason: "wrong"}
+	q := must[*pb.Quarantine](t)(graphgrpc.NewQuarantineServiceClient(r.conn).Create(r.ctx(), request))
+	if q.Affected.GetResponses() != 1 || q.Inferred.GetResponses() != 1 {
+		t.Errorf("affected: %v; inferred: %v", q.Affected, q.Inferred)
+	}
+}

@@ -59,6 +59,9 @@ type reacher struct {
 	reached map[string]*Reached
 	// known reports the nodes that an earlier reach has expanded.
 	known func(*node) bool
+	// imported has the answers of chats that saw a node with a recorded path. Their contexts are inferred, so they wait until
+	// all recorded paths are known.
+	imported map[string]Reached
 	// session is the session of the node that was expanded last.
 	session graph.Position
 	// uninferred has the responses of a session that have no recorded context and may not be reached yet, newest first.
@@ -77,7 +80,7 @@ func (b *Baseline) Reach(v graph.View, seeds []Reached) (map[string]*Reached, er
 
 // reachBeyond is like [Baseline.Reach], but neither returns nor expands a known node unless that node is a seed.
 func (b *Baseline) reachBeyond(v graph.View, seeds []Reached, known func(*node) bool) (map[string]*Reached, error) {
-	w := &reacher{reached: map[string]*Reached{}, known: known, since: b.Since}
+	w := &reacher{reached: map[string]*Reached{}, known: known, imported: map[string]Reached{}, since: b.Since}
 	w.reset(v)
 	var inferred []Reached
 	for _, seed := range seeds {
@@ -90,6 +93,9 @@ func (b *Baseline) reachBeyond(v graph.View, seeds []Reached, known func(*node) 
 	recorded := slices.SortedFunc(maps.Values(w.reached), func(a, b *Reached) int {
 		return cmp.Or(cmp.Compare(a.Session, b.Session), cmp.Compare(a.Position, b.Position))
 	})
+	for _, id := range slices.Sorted(maps.Keys(w.imported)) {
+		w.spread(w.imported[id])
+	}
 	for _, from := range recorded {
 		w.drain(w.expand(from.ID, w.inferredRelations(), true), true)
 	}
@@ -102,9 +108,11 @@ func (b *Baseline) reachBeyond(v graph.View, seeds []Reached, known func(*node) 
 // reset drops the cached nodes.
 func (w *reacher) reset(v graph.View) {
 	w.reader = newUnboundedReader(recorded.WithRemnants(v))
-	w.unwanted = func(n *node) bool { return w.reached[n.Id] != nil || w.known(n) }
+	w.unwanted = func(n *node) bool { return w.hasSeen(n) || w.imported[n.Id].ID != "" }
 	w.uninferred, w.derived = map[graph.Position][]*node{}, map[graph.Position][]*node{}
 }
+
+func (w *reacher) hasSeen(n *node) bool { return w.reached[n.Id] != nil || w.known(n) }
 
 func (w *reacher) inferredRelations() []neighbours {
 	return []neighbours{resentCopies, copiesElsewhere, handoffSuccessors, w.inferredReaders, w.sessionMemories}
@@ -168,10 +176,16 @@ func (w *reacher) expand(id string, follow []neighbours, inferred bool) (added [
 	}
 	for _, next := range follow {
 		for l := range next(w.reader, n) {
-			if carries(n, l.node) && !w.unwanted(l.node) {
-				w.add(Reached{ID: l.node.Id, ViaID: id, Relation: l.relation, Inferred: inferred}, l.node)
-				added = append(added, l.node.Id)
+			if !carries(n, l.node) || w.hasSeen(l.node) {
+				continue
 			}
+			found := Reached{ID: l.node.Id, ViaID: id, Relation: l.relation, Inferred: inferred || l.inferred}
+			if l.inferred && !inferred {
+				w.imported[found.ID] = found
+				continue
+			}
+			w.add(found, l.node)
+			added = append(added, found.ID)
 		}
 	}
 	return added

@@ -42,6 +42,8 @@ type node struct {
 	entry    *pb.ContextEntry
 	// fromHistory is set if the node is known only from the input of a later call.
 	fromHistory bool
+	// fromChat is set for an imported answer, whose context is inferred from its chat.
+	fromChat bool
 	// digest is the lookup key that a document shares with its copies.
 	digest []byte
 	// source is the source of a document, or else its id.
@@ -135,6 +137,7 @@ func (r *reader) decode(rec graph.NodeRecord, found bool, err error) *node {
 	n.inContext = full.GetRecording().GetArchived().GetInContext()
 	n.altered = full.GetRecording().GetArchived().GetAltered()
 	n.fromHistory = full.GetRecording().GetInferred() && n.call == nil
+	n.fromChat = recorded.IsFromChat(full)
 	if n.fromHistory {
 		n.keys = full.Recording.Keys
 	}

@@ -65,7 +65,7 @@ func recordedContext(r *reader, n *node) iter.Seq[link] {
 					continue
 				}
 				for ; order > end && e != nil && r.spend(1, nil); e, order = r.entryOf(n, e.entry.ParentId), order-1 {
-					if !yield(link{node: r.messageOf(e), relation: saw, order: order}) {
+					if !yield(link{node: r.messageOf(e), relation: saw, inferred: n.fromChat, order: order}) {
 						return
 					}
 				}
@@ -172,7 +172,7 @@ func recordedReaders(r *reader, n *node) iter.Seq[link] {
 		r.prune(visited)
 		slices.SortFunc(readers, compareNodes)
 		for _, response := range readers {
-			if !yield(link{node: response, relation: saw}) {
+			if !yield(link{node: response, relation: saw, inferred: response.fromChat}) {
 				return
 			}
 		}

@@ -98,7 +98,7 @@ type ListTracesRequest struct {
 	Service *string `protobuf:"bytes,620,opt,name=service,proto3,oneof" json:"service,omitempty"`
 	// In `score`, a trace without a score of the name takes that of its whole session. `helpful=` is not affected.
 	WithSessionScores bool `protobuf:"varint,621,opt,name=with_session_scores,json=withSessionScores,proto3" json:"with_session_scores,omitempty"`
-	// In `edges` and the graph, a call that names no agent takes the speaker of its reply, or else its LangGraph node.
+	// In `edges` and the graph, a call that names no agent takes its LangGraph node, or else the speaker of its reply.
 	InferAgents bool `protobuf:"varint,622,opt,name=infer_agents,json=inferAgents,proto3" json:"infer_agents,omitempty"`
 	// Only the traces with this outcome, as in TraceSummary.
 	Outcome string `protobuf:"bytes,630,opt,name=outcome,proto3" json:"outcome,omitempty"`
