@@ -110,7 +110,7 @@ func (s *scorer) score(ctx context.Context, c *candidate) (Outcome, error) {
 	return s.ask(ctx, c, trace, found, judged)
 }
 
-// readCase returns the question and the answer of a trace, with the files of the one and the context of the other.
+// readCase returns the question and the answer of a trace, with the question's files and the answer's context.
 func (s *scorer) readCase(ctx context.Context, trace *pb.TraceSummary) (judge.Case, error) {
 	questionIn := func(call *pb.GetContextResponse) int {
 		return slices.IndexFunc(call.NodeIds, func(id string) bool { return id != "" && id == trace.PromptId })

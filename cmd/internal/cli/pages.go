@@ -77,13 +77,17 @@ func AllPages[Q PagedRequest, A PagedReply](
 		}
 	}
 	if warned, ok := any(all).(interface{ GetWarnings() []string }); ok {
-		texts := warned.GetWarnings()
-		merged.Clear(fields.ByName("warnings"))
-		for i, text := range texts {
-			if slices.Index(texts, text) == i {
-				merged.Mutable(fields.ByName("warnings")).List().Append(protoreflect.ValueOfString(text))
-			}
-		}
+		setDistinct(merged, fields.ByName("warnings"), warned.GetWarnings())
 	}
 	return all, nil
+}
+
+// setDistinct sets a repeated field to the first occurrence of each text.
+func setDistinct(m protoreflect.Message, field protoreflect.FieldDescriptor, texts []string) {
+	m.Clear(field)
+	for i, text := range texts {
+		if slices.Index(texts, text) == i {
+			m.Mutable(field).List().Append(protoreflect.ValueOfString(text))
+		}
+	}
 }

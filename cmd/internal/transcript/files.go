@@ -23,19 +23,25 @@ type File struct {
 // mayHaveFiles spares the lookup for a message of only text and reasoning.
 func (w *Writer) mayHaveFiles(n *pb.Node, text string) bool {
 	for _, a := range n.GetRecording().GetAttachments() {
-		if a.Field != "parts" {
-			continue
-		}
-		type part struct{ Kind string }
-		var layout struct{ Parts []part }
-		if len(a.ChunkIds) != 1 || json.Unmarshal([]byte(w.load(w.group.chunks[a.ChunkIds[0]]).GetRecording().GetText()), &layout) != nil {
-			return true
-		}
-		if slices.ContainsFunc(layout.Parts, func(p part) bool { return p.Kind != "text" && p.Kind != "reasoning" }) {
+		if a.Field == "parts" && !w.hasOnlyTextParts(a.ChunkIds) {
 			return true
 		}
 	}
 	return strings.Contains(text, "@@@langfuseMedia:")
+}
+
+// hasOnlyTextParts reads the parts of a message from their chunks. It returns false if they are long or unreadable.
+func (w *Writer) hasOnlyTextParts(chunkIDs []string) bool {
+	if len(chunkIDs) != 1 {
+		return false
+	}
+	type part struct{ Kind string }
+	var layout struct{ Parts []part }
+	chunk := w.load(w.group.chunks[chunkIDs[0]])
+	if err := json.Unmarshal([]byte(chunk.GetRecording().GetText()), &layout); err != nil {
+		return false
+	}
+	return !slices.ContainsFunc(layout.Parts, func(p part) bool { return p.Kind != "text" && p.Kind != "reasoning" })
 }
 
 func (w *Writer) files(n *pb.Node, text string) []File {

@@ -23,9 +23,9 @@ func (w *Writer) writeHeading(s *pb.Session) {
 }
 
 // writeTurn reports whether it wrote the turn. A response without a text or a file, such as a tool call, is left out.
-func (w *Writer) writeTurn(n *pb.Node, isApplications bool) bool {
+func (w *Writer) writeTurn(n *pb.Node, isApplicationCall bool) bool {
 	asker, answerer := "User", "Assistant"
-	if isApplications {
+	if isApplicationCall {
 		asker, answerer = "Request of the application", "Result for the application"
 	}
 	text := w.content(n)

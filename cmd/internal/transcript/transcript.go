@@ -72,8 +72,8 @@ type entry struct {
 	// span and isAside describe the call of a response.
 	span    spanID
 	isAside bool
-	// isApplications marks a call that the application made for itself, such as a transcription.
-	isApplications bool
+	// isApplicationCall marks a call that the application made for itself, such as a transcription.
+	isApplicationCall bool
 }
 
 type spanID struct{ trace, span string }
@@ -156,7 +156,7 @@ func (w *Writer) storeResponse(n *pb.Node) entry {
 	environment := call.GetLabels().GetEnvironment()
 	isExperiment := environment == experimentEnvironment || environment == langfuseEnvironment
 	e.isAside = render.IsAside(call) || isExperiment
-	e.isApplications = n.GetResponse().GetMetadata().GetCustom()["memory_graph.role"] == "application"
+	e.isApplicationCall = n.GetResponse().GetMetadata().GetCustom()["memory_graph.role"] == "application"
 	return e
 }
 
@@ -199,7 +199,7 @@ func (g *group) isWithinJudge(id spanID) bool {
 	return false
 }
 
-// turnsOfCalls returns the ids of the responses that match, and of the prompts that have no others.
+// turnsOfCalls returns the ids of the responses that match, and of the prompts all of whose responses match.
 func turnsOfCalls(turns []entry, matches func(entry) bool) map[string]bool {
 	ids := map[string]bool{}
 	for _, e := range turns {
@@ -257,7 +257,7 @@ func (w *Writer) writeSession() {
 	for _, e := range g.scores {
 		scoresOf[e.parent] = append(scoresOf[e.parent], e)
 	}
-	ofApplication := turnsOfCalls(turns, func(e entry) bool { return e.isApplications })
+	ofApplication := turnsOfCalls(turns, func(e entry) bool { return e.isApplicationCall })
 	for _, e := range turns {
 		if w.writeTurn(w.load(e), ofApplication[e.id]) {
 			w.writeScores(scoresOf[e.id])

@@ -2,7 +2,8 @@ package receipt
 
 import "strings"
 
-// A Cause says why a record is listed, for the program. Most records have none, because an erasure finds them again by their links.
+// A Cause is the machine-readable reason why a record is listed. Most records have none, because an erasure finds them
+// again by their links.
 type Cause string
 
 const (

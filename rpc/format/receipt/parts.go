@@ -60,7 +60,7 @@ func (s Sharing) AtLevel8() Sharing {
 type Decision struct {
 	// Finishes is the id of that erasure.
 	Finishes string `json:"finishes,omitempty"`
-	// AlsoFinishes has the ids of the erasures that that one finishes, directly or not. It is stored from feature level 9 on.
+	// AlsoFinishes has the ids of the still earlier erasures in the chain of Finishes. It is stored from feature level 9 on.
 	AlsoFinishes []string `json:"also_finishes,omitempty"`
 	// Confirmed has the ids of the erased calls, spans and scores by their session, and under "" those of the erased records
 	// outside sessions. Whole sessions are in [Receipt.Sessions].
@@ -131,7 +131,7 @@ func NewUnmatched(key string, sessions int64) *Unmatched {
 		"Review such records and select them by id", count, key)}
 }
 
-// Gap returns the gap that the unmatched records are.
+// Gap returns the entry of [Sharing.Gaps] for the unmatched records.
 func (u *Unmatched) Gap() ListedRecord {
 	return ListedRecord{ID: unmatchedID, Kind: GapKind, Reason: u.Warning}
 }

@@ -42,9 +42,9 @@ func EtcdWorkloads() []Workload {
 	return []Workload{
 		{Name: "etcd-put", Short: "Put of one key", clients: 256, batch: 1, run: (*bench).etcdPuts},
 		{Name: "etcd-txn", Short: "Txn that puts the 7 keys of a prompt, unless its idempotency key exists", clients: 256, batch: etcdRows, run: (*bench).etcdPuts},
-		{Name: "etcd-get", Short: "Range of one key, linearizable", clients: 64, beside: "etcd-put", run: (*bench).etcdGets},
-		{Name: "etcd-batch", Short: "Txn that reads 100 keys, linearizable", clients: 16, batch: 100, beside: "etcd-put", run: (*bench).etcdBatchGets},
-		{Name: "etcd-range", Short: "first page (100) of a session's keys, linearizable", clients: 16, beside: "etcd-put", run: (*bench).etcdRanges},
+		{Name: "etcd-get", Short: "Range of one key, linearizable", clients: 64, writeWorkload: "etcd-put", run: (*bench).etcdGets},
+		{Name: "etcd-batch", Short: "Txn that reads 100 keys, linearizable", clients: 16, batch: 100, writeWorkload: "etcd-put", run: (*bench).etcdBatchGets},
+		{Name: "etcd-range", Short: "first page (100) of a session's keys, linearizable", clients: 16, writeWorkload: "etcd-put", run: (*bench).etcdRanges},
 		{Name: "etcd-watch", Short: "Put while each client watches the keys of one session", clients: 1000, sessions: 1000, rate: 1000, run: (*bench).etcdWatches},
 	}
 }

@@ -33,7 +33,8 @@ func (b *bench) etcdReading(ctx context.Context, writerCount int, newScript func
 	var scripts []script
 	for i := range writerCount {
 		w := &etcdWriter{client: i, size: b.Size, keys: share / calls, same: true, left: calls, asked: firstEtcdCall()}
-		writers, scripts = append(writers, w), append(scripts, w)
+		writers = append(writers, w)
+		scripts = append(scripts, w)
 		b.result.Preload += calls * w.keys
 	}
 	if err := b.target.exhaust(ctx, scripts); err != nil {

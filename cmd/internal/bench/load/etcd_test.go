@@ -165,7 +165,7 @@ func TestEtcdIsReadBackToo(t *testing.T) {
 			t.Errorf("%s: %+v", w.Name, r)
 		}
 		keys := int64(w.batch) * r.Acknowledged
-		if w.beside != "" {
+		if w.writeWorkload != "" {
 			keys = int64(max(1, r.Preload))
 		}
 		if int64(len(f.keys)) < keys {

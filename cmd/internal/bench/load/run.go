@@ -122,9 +122,9 @@ type Workload struct {
 	rate        float64
 	// apart gives each client its own connection.
 	apart bool
-	// beside names the workload that Options.WriteRate runs. It is empty if that option does not apply.
-	beside string
-	run    func(*bench, context.Context) error
+	// writeWorkload names the workload that Options.WriteRate runs. It is empty if that option does not apply.
+	writeWorkload string
+	run           func(*bench, context.Context) error
 }
 
 // Workloads returns all workloads.
@@ -132,11 +132,11 @@ func Workloads() []Workload {
 	return []Workload{
 		{Name: "write", Short: "AddPrompt", clients: 256, run: (*bench).write},
 		{Name: "batch", Short: "BatchCreateNodes", clients: 8, batch: 100, run: (*bench).batches},
-		{Name: "read", Short: "GetNode, linearizable", clients: 64, beside: "write", run: (*bench).read},
-		{Name: "batch-read", Short: "BatchGetNodes, linearizable", clients: 16, batch: 100, beside: "write", run: (*bench).batchRead},
+		{Name: "read", Short: "GetNode, linearizable", clients: 64, writeWorkload: "write", run: (*bench).read},
+		{Name: "batch-read", Short: "BatchGetNodes, linearizable", clients: 16, batch: 100, writeWorkload: "write", run: (*bench).batchRead},
 		{Name: "edges", Short: "GetEdges of a prompt", clients: 64, run: (*bench).edges},
 		{Name: "mixed", Short: "70 % GetNode, 5 % GetEdges, 5 % Query (20 of a session), 20 % AddPrompt", clients: 1000, run: (*bench).mixed},
-		{Name: "query", Short: "first page (100) of a session's prompts", clients: 16, beside: "write", run: (*bench).query},
+		{Name: "query", Short: "first page (100) of a session's prompts", clients: 16, writeWorkload: "write", run: (*bench).query},
 		{Name: "query-all", Short: "first page (100) of all prompts", clients: 16, run: (*bench).queryAll},
 		{Name: "stream", Short: "StreamQuery of a session's prompts", clients: 1, sessions: 1, run: (*bench).stream},
 		{Name: "events", Short: "AddPrompt (with --batch: BatchCreateNodes) while one subscriber receives all events", clients: 64, run: (*bench).events},
@@ -203,7 +203,7 @@ func (o *Options) fill() (Workload, error) {
 	add(o.Preload < 0, "preload is %d", o.Preload)
 	add(o.Rate < 0, "rate is %v calls a second", o.Rate)
 	add(o.WriteRate < 0, "write rate is %v calls a second", o.WriteRate)
-	add(o.WriteRate > 0 && w.beside == "", "the workload %s takes no write rate", w.Name)
+	add(o.WriteRate > 0 && w.writeWorkload == "", "the workload %s takes no write rate", w.Name)
 	add(o.WriteRate == 0 && o.WriteAddress != "", "a write address needs a write rate")
 	add(o.WarmUp < 0 || o.Duration <= 0, "warm-up is %v, duration %v", o.WarmUp, o.Duration)
 	return w, errors.Join(problems...)
@@ -217,8 +217,8 @@ type bench struct {
 	Options
 	target   *target
 	sessions []id
-	// beside is that of the [Workload].
-	beside string
+	// writeWorkload is that of the [Workload].
+	writeWorkload string
 	// preloaded is what was written before the clock started; ledgers are all of them.
 	preloaded *ledger
 	ledgers   []*ledger
@@ -237,7 +237,7 @@ func Run(ctx context.Context, o Options) (_ Result, err error) {
 	if err != nil {
 		return Result{}, err
 	}
-	b := &bench{Options: o, beside: w.beside}
+	b := &bench{Options: o, writeWorkload: w.writeWorkload}
 	if b.target, err = dialTarget(ctx, o, o.Connections); err != nil {
 		return Result{}, err
 	}

@@ -1,5 +1,7 @@
 package load
 
+// This file has the workloads with many subscribers. They measure the delay of events, and check that none is lost or repeated.
+
 import (
 	"context"
 	"errors"
@@ -18,7 +20,7 @@ const (
 	etcdCreateRequest, etcdEvents, etcdEventPair protowire.Number = 1, 11, 2
 )
 
-// audienceWriters is the most calls at a time that write for an audience.
+// audienceWriters bounds the concurrent writes for an audience.
 const audienceWriters = 64
 
 // A writeSet is a set of writes, compared by a sum of hashes.
@@ -146,11 +148,11 @@ func (a *audience) gather(ctx context.Context, conns []*conn, count int, subscri
 		w := &watcher{audience: a, topic: i % len(a.written), ready: make(chan struct{})}
 		a.watchers = append(a.watchers, w)
 		m, request, to := subscribe(w)
-		line := conns[i%len(conns)]
-		if err := line.call(m, frameMessage(nil, request), to); err != nil {
+		connection := conns[i%len(conns)]
+		if err := connection.call(m, frameMessage(nil, request), to); err != nil {
 			return err
 		}
-		if err := line.flush(); err != nil {
+		if err := connection.flush(); err != nil {
 			return err
 		}
 	}
@@ -202,15 +204,15 @@ func (a *audience) verify(ctx context.Context) (Latency, error) {
 
 // measureAudience measures the writers while each client is a subscriber, on connections of the subscribers' own.
 func (b *bench) measureAudience(ctx context.Context, a *audience, writers []script, subscribe subscription) error {
-	lines, err := dialTarget(ctx, b.Options, b.Connections)
+	subscribers, err := dialTarget(ctx, b.Options, b.Connections)
 	if err != nil {
 		return err
 	}
-	defer lines.close()
+	defer subscribers.close()
 	if most := (b.Clients + b.Connections - 1) / b.Connections; most > callsPerConnection {
 		return fmt.Errorf("%d subscribers on one connection, at most %d: use more connections", most, callsPerConnection)
 	}
-	if err := a.gather(ctx, lines.conns, b.Clients, subscribe); err != nil {
+	if err := a.gather(ctx, subscribers.conns, b.Clients, subscribe); err != nil {
 		return fmt.Errorf("subscribe: %w", err)
 	}
 	begin := func(l *loop) {
@@ -265,7 +267,8 @@ func (r *etcdRotation) took(reply []byte) error {
 
 func (r *etcdRotation) operations() int64 { return 1 }
 
-// etcdWatches is subscribers for etcd. A session is the keys of consecutive writers, of which every call at a time needs one.
+// etcdWatches is the workload subscribers for etcd. Each concurrent call needs a writer of its own, so the keys of several
+// consecutive writers stand for one session.
 func (b *bench) etcdWatches(ctx context.Context) error {
 	a := newAudience(b.Sessions)
 	scripts := make([]script, min(b.Clients, audienceWriters))

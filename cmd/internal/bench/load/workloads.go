@@ -71,7 +71,7 @@ func (b *bench) measureReads(ctx context.Context, scripts []script) error {
 		return b.measure(ctx, scripts)
 	}
 	o := Options{
-		Workload: b.beside, Address: cmp.Or(b.WriteAddress, b.Address), Clients: besideWriters, Rate: b.WriteRate,
+		Workload: b.writeWorkload, Address: cmp.Or(b.WriteAddress, b.Address), Clients: besideWriters, Rate: b.WriteRate,
 		WarmUp: b.WarmUp, Duration: b.Duration, Size: b.Size, TLS: b.TLS, APIKey: b.APIKey,
 	}
 	var writes Result

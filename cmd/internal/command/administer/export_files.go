@@ -27,7 +27,7 @@ type exportedFiles struct {
 	byID map[string]*pb.Media
 }
 
-// filesDirectory returns a name beside a file that nothing has yet. An existing directory may have another person's files.
+// filesDirectory returns an unused name beside a file, because an existing directory may have another person's files.
 func filesDirectory(file string) string {
 	stem := strings.TrimSuffix(file, ".gz")
 	stem = strings.TrimSuffix(stem, filepath.Ext(stem)) + "-files"
@@ -51,7 +51,8 @@ func (e *exportedFiles) list(ctx context.Context, nodeID string) (files []transc
 		if m.MediaId != "" {
 			e.byID[m.MediaId] = cmp.Or(e.byID[m.MediaId], m)
 		}
-		if m.MediaId != "" && e.dir != "" {
+		isIncluded := m.MediaId != "" && e.dir != ""
+		if isIncluded {
 			f.Path = path.Join(filepath.Base(e.dir), savedfile.Name(e.byID[m.MediaId]))
 			f.IsImage = slices.Contains([]string{"image/png", "image/jpeg", "image/gif", "image/webp"}, m.ContentType)
 		}

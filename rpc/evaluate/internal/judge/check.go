@@ -42,7 +42,7 @@ type check struct {
 	schema              *jsonschema.Schema
 
 	mu sync.Mutex
-	// meter is known to the compiled schema.
+	// meter is guarded by mu. The compiled schema points to it, so each test resets it in place.
 	meter meter
 }
 
@@ -159,8 +159,8 @@ func (j *Judge) Test(ctx context.Context, answer string) (Verdict, error) {
 	return Verdict{Value: j.value(fault == ""), Reason: fault, Bad: fault != ""}, nil
 }
 
-// ValidateCheck returns an error if a prompt is a check that cannot run. An application's prompt may have a variable or a member
-// of its config with the same name, so a check needs both, or no other text.
+// ValidateCheck returns an error if a prompt is a check that cannot run. An application's own prompt may use the variable
+// {{check}} too. So a prompt counts as a check only if it also has that member in its config, or has no other text.
 func ValidateCheck(ctx context.Context, name, text, config string) error {
 	isUsed := false
 	otherText := compose.Substitute(text, func(variable string) string {
@@ -171,7 +171,8 @@ func ValidateCheck(ctx context.Context, name, text, config string) error {
 		return ""
 	})
 	hasMember := len(compose.Members(string(compose.Members(config)[CheckVariable]))) > 0
-	if !isUsed || !hasMember && strings.TrimSpace(otherText) != "" {
+	isCheck := isUsed && (hasMember || strings.TrimSpace(otherText) == "")
+	if !isCheck {
 		return nil
 	}
 	j, err := newJudge(&pb.Prompt{Name: name, Text: text, ConfigJson: config}, nil)

@@ -60,7 +60,8 @@ func newCase(messages []*structpb.Struct, asked int) Case {
 	c.AddQuestionFiles(messages, asked)
 	start := questionStart(messages, asked)
 	for i, m := range messages {
-		c.gap = cmp.Or(c.gap, messageGap(m, i >= start && i <= asked))
+		isQuestion := start <= i && i <= asked
+		c.gap = cmp.Or(c.gap, messageGap(m, isQuestion))
 	}
 	if last := compose.LastUser(messages); last >= 0 {
 		c.Question = Text(messages[last])

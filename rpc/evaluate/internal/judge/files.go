@@ -60,9 +60,12 @@ func (c *Case) AddFilesOfText() {
 // ReadUploads replaces the references among the files of a case with their content, if the judge takes files. It leaves
 // those that are missing or beyond the limit, which Check then reports.
 func (j *Judge) ReadUploads(c *Case, uploads message.Uploads) error {
+	if !j.takesFiles() {
+		return nil
+	}
 	size := 0
 	for i, p := range c.files {
-		if !j.takesFiles() || size > maxFileBytes {
+		if size > maxFileBytes {
 			break
 		}
 		inline, err := p.Inline(uploads)
@@ -77,6 +80,7 @@ func (j *Judge) ReadUploads(c *Case, uploads message.Uploads) error {
 
 // filesToSend returns the files that the judge gets, or the reason why it cannot judge the question.
 func (j *Judge) filesToSend(c Case) (files []message.Part, _ error) {
+	takesFiles := j.takesFiles()
 	needsQuestion := j.reads("question") || j.reads("context")
 	size := 0
 	for _, p := range c.files {
@@ -84,12 +88,12 @@ func (j *Judge) filesToSend(c Case) (files []message.Part, _ error) {
 		isLinkedImage := p.ShownKind() == message.Image && p.URL != "" && p.UploadID() == ""
 		size += p.Size()
 		switch {
-		case j.takesFiles() && size > maxFileBytes:
+		case takesFiles && size > maxFileBytes:
 			return nil, fmt.Errorf("%s reads at most %d bytes of files", j.Name, maxFileBytes)
-		case j.takesFiles() && (isInline || isLinkedImage):
+		case takesFiles && (isInline || isLinkedImage):
 			files = append(files, p.Standard())
-		case p.Transcript != "":
-		case j.takesFiles():
+		case p.Transcript != "": // the question has it as text
+		case takesFiles:
 			return nil, fmt.Errorf("%s needs the files of the question, but one is not stored", j.Name)
 		case needsQuestion:
 			return nil, fmt.Errorf(`%s needs the whole question, but %s; set "media": true in the judge's config`, j.Name, media)

@@ -1,7 +1,7 @@
 package judge
 
-// This file bounds the test of one answer. Its cost can be the size of the conditions times that of the answer, or more, and
-// a rule runs it on the leader. The test ends when its context does, so a removed rule stops.
+// The test of one answer can cost the size of the conditions times that of the answer, or more, and a rule runs it on the
+// leader. This file bounds its time and memory. The test also ends when its context does, so a removed rule stops.
 
 import (
 	"context"
@@ -22,8 +22,9 @@ var errTooCostly = fmt.Errorf("an answer needs more than %s or too much memory; 
 
 // A meter has the state of the running test. Once ctx has ended, every result is void.
 type meter struct {
-	ctx           context.Context
-	stop          context.CancelCauseFunc
+	ctx  context.Context
+	stop context.CancelCauseFunc
+	// work is the cost of the steps so far, and nesting the number of those that are running.
 	work, nesting int
 }
 
@@ -39,7 +40,7 @@ func (m *meter) enter() bool {
 
 func (m *meter) leave() { m.nesting-- }
 
-// matches is MatchString, except that the text ends with the test.
+// matches is like MatchString, but stops reading the text once the test has ended.
 func (m *meter) matches(pattern *regexp.Regexp, text string) bool {
 	return pattern.MatchReader(meteredText{m, strings.NewReader(text)})
 }

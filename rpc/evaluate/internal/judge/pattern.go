@@ -15,14 +15,14 @@ import (
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
 
-// These are contents of character classes. Each begins and ends with a category, so that a hyphen beside it makes no range.
+// These are the contents of character classes. Each begins and ends with a category, so that a hyphen beside it makes no range.
 const (
 	wordClass     = `\p{L}\x{200C}\x{200D}\p{M}\p{Nd}\p{Nl}\p{Pc}`
 	nonWordClass  = `\p{Pd}\p{Ps}\p{Pe}\p{Pi}\p{Pf}\p{Po}\p{S}\p{Z}\p{C}\p{No}`
 	nonSpaceClass = `\p{L}\x00-\x08\x0E-\x1F\x7F-\x84\x86-\x9F\p{M}\p{N}\p{P}\p{S}\p{Cf}\p{Co}\p{Cn}`
 )
 
-// The classes of each dialect that Go limits to ASCII.
+// Go limits these escapes to ASCII. Each map has the contents of their classes in one dialect.
 var (
 	ecmaClasses    = map[string]string{`\s`: `\p{Zs}\t-\r\x{FEFF}\p{Z}`, `\S`: nonSpaceClass}
 	unicodeClasses = map[string]string{
@@ -30,6 +30,7 @@ var (
 	}
 )
 
+// unicodeBoundaries replace the word boundaries. They are conditionals, which only the backtracking engine has.
 var unicodeBoundaries = map[string]string{
 	`\b`: `(?(?<=[` + wordClass + `])(?![` + wordClass + `])|(?=[` + wordClass + `]))`,
 	`\B`: `(?(?<=[` + wordClass + `])(?=[` + wordClass + `])|(?![` + wordClass + `]))`,
@@ -45,8 +46,9 @@ var (
 
 // translate rewrites the escapes of a pattern that Go's syntax lacks, or reads otherwise.
 func translate(source string, classes, boundaries map[string]string) string {
-	inClass := func(escape string) string {
-		if len(escape) > len(`\uX`) && !surrogate.MatchString(escape) {
+	translateEscape := func(escape string) string {
+		isCodePoint := len(escape) > len(`\uX`)
+		if isCodePoint && !surrogate.MatchString(escape) {
 			return `\x{` + strings.Trim(escape[2:], "{}") + `}`
 		}
 		return cmp.Or(classes[escape], escape)
@@ -58,7 +60,7 @@ func translate(source string, classes, boundaries map[string]string) string {
 		case classes[token] != "":
 			return "[" + classes[token] + "]"
 		}
-		return cmp.Or(boundaries[token], escapeToken.ReplaceAllStringFunc(token, inClass))
+		return cmp.Or(boundaries[token], escapeToken.ReplaceAllStringFunc(token, translateEscape))
 	})
 }
 

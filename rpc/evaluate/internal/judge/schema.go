@@ -33,8 +33,8 @@ const (
 
 var errTooDeep = fmt.Errorf("the JSON has more than %d levels", maxLevels)
 
-// keywords lacks $dynamicAnchor and $recursiveRef, which a step would hide from the validator. Pydantic writes
-// discriminator beside a oneOf, which decides the same.
+// keywords are those that a schema may use. They lack $dynamicAnchor and $recursiveRef, which a step would hide from the
+// validator. They include discriminator, which is not tested: Pydantic writes it beside a oneOf that decides the same.
 var keywords = strings.Fields(`$schema $id $ref $dynamicRef $anchor $defs $comment $vocabulary definitions
 	type enum const allOf anyOf oneOf not if then else discriminator
 	properties patternProperties additionalProperties unevaluatedProperties propertyNames required minProperties maxProperties
@@ -66,6 +66,7 @@ func compileSchema(text json.RawMessage, m *meter) (*jsonschema.Schema, error) {
 	compiler.UseRegexpEngine(func(source string) (jsonschema.Regexp, error) {
 		return compilePattern(source, root["$schema"] != nil, m)
 	})
+	// The compiler calls a vocabulary for each subschema, so this one collects them.
 	var all []*jsonschema.Schema
 	compiler.AssertVocabs()
 	compiler.RegisterVocabulary(&jsonschema.Vocabulary{
@@ -145,7 +146,7 @@ func compileError(err error) error {
 		cause, _ := errors.AsType[*jsonschema.ValidationError](invalid.Err)
 		for cause != nil {
 			err = cause
-			cause = cmp.Or(cause.Causes...)
+			cause = cmp.Or(cause.Causes...) // the first, or nil
 		}
 	}
 	return fmt.Errorf("%.*s", maxQuotedCharacters, strings.ReplaceAll(err.Error(), schemaURL, ""))
@@ -155,10 +156,11 @@ func compileError(err error) error {
 type step struct {
 	meter  *meter
 	schema jsonschema.Schema
-	// tags are the properties with fixed values.
+	// tags are the properties with fixed values, which distinguish the members of a union.
 	tags []string
 }
 
+// addSteps replaces each schema, in place, with one that only runs a step on a copy of the original.
 func addSteps(all []*jsonschema.Schema, m *meter) {
 	steps := map[*jsonschema.Schema]*step{}
 	for _, s := range all {
@@ -219,7 +221,8 @@ func violation(e *jsonschema.ValidationError) (string, error) {
 		case *kind.Not:
 			return `"not"` + where, nil
 		default:
-			return strconv.Quote(cmp.Or(cmp.Or(k.KeywordPath()...), "false")) + where, nil
+			keyword := cmp.Or(k.KeywordPath()...) // the schema false has none
+			return strconv.Quote(cmp.Or(keyword, "false")) + where, nil
 		}
 	}
 }

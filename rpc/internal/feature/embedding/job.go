@@ -48,9 +48,10 @@ type Job struct {
 	JobConfig
 	backlogs backlogs
 	overload overloadTracker
-	// prompts is open only with the local model. nextTenant is the first that the next batch of them may be from.
-	prompts    promptQueue
-	pacer      pacer
+	// prompts is open only with the local model.
+	prompts promptQueue
+	pacer   pacer
+	// nextTenant is where the round robin over the tenants' prompts continues.
 	nextTenant graph.Tenant
 	// embedded reports whether the last step called the endpoint. One that only scans does not show a recovery.
 	embedded bool
@@ -130,9 +131,11 @@ func (j *Job) step(ctx context.Context) (worked bool, err error) {
 			}
 		}
 		if err == nil {
-			worked, part = true, b.rest
+			worked = true
+			part = b.rest
 		}
-		if j.backlogs.add(t, part); err != nil && !errors.Is(err, errSuspended) {
+		j.backlogs.add(t, part)
+		if err != nil && !errors.Is(err, errSuspended) {
 			return false, jobfailure.OfTenant(cmp.Or(b.tenant, "default"), err)
 		}
 	}
@@ -203,7 +206,8 @@ func (j *Job) collect(t graph.Tenant, part backlog) (b batch, err error) {
 			if err != nil {
 				return b, err
 			}
-			if rows++; rows == maxScanRows || len(b.texts) == j.Client.BatchSize {
+			rows++
+			if rows == maxScanRows || len(b.texts) == j.Client.BatchSize {
 				scan.From = &e.Place
 				b.rest.scans = []graph.Walk{scan}
 				break

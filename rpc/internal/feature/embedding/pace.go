@@ -14,14 +14,15 @@ import (
 const (
 	// promptShare is the most that prompts take of the cores. They never take more than one.
 	promptShare = 0.25
-	// The machine has idle time if minIdleCores were idle, and this process left half of its cores unused, or
-	// enoughUnusedCores. The second condition also holds under a CPU quota, and keeps requests from queueing.
+	// There is idle time if two conditions hold. The machine had minIdleCores idle. And this process left half of its
+	// cores unused, or enoughUnusedCores if that is less, which keeps requests from queueing under a CPU quota too.
 	minIdleCores      = 0.2
 	enoughUnusedCores = 2
 	// The idle time is measured over a period of minPeriod to maxPeriod.
 	minPeriod = 250 * time.Millisecond
 	maxPeriod = 5 * time.Second
-	// A pass stops for requests, in steps of givingWayStep. A new memory waits for that pass, so it stops for at most maxGivingWay.
+	// The embedding of a prompt pauses for requests, in steps of givingWayStep. A new memory waits for that prompt, so
+	// the pauses add up to at most maxGivingWay.
 	givingWayStep = 2 * time.Millisecond
 	maxGivingWay  = 250 * time.Millisecond
 	// clockTick is the unit of times in /proc (USER_HZ).
@@ -59,7 +60,8 @@ func (p *pacer) hasIdleTime() bool {
 	idle := float64(now.idle-p.last.idle) / float64(period)
 	unused := cores - float64(now.own-p.last.own)/float64(period)
 	isEnough := idle >= minIdleCores && unused >= min(cores/2, enoughUnusedCores)
-	p.wasIdle = now.idle == 0 || period <= maxPeriod && isEnough
+	isUnknown := now.idle == 0
+	p.wasIdle = isUnknown || period <= maxPeriod && isEnough
 	p.last = now
 	p.measuredAt = time.Now()
 	return p.wasIdle
@@ -75,7 +77,7 @@ func (p *pacer) giveWay(limit time.Duration) time.Duration {
 	return time.Since(started)
 }
 
-// charge extends the rest for work that has just ended.
+// charge postpones further work after some has just ended, so that it takes no more than its share of the cores.
 func (p *pacer) charge(started time.Time) {
 	share := min(promptShare*float64(p.cores()), 1)
 	due := time.Duration(float64(time.Since(started)) / share)

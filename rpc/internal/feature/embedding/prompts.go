@@ -15,7 +15,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/jobfailure"
 )
 
@@ -61,7 +60,7 @@ func (j *Job) stepPrompts(ctx context.Context) (more bool, err error) {
 		}
 		j.nextTenant = t + 1
 		part := j.prompts.take(t, limit)
-		if len(part.positions) == 0 && part.scan == nil {
+		if part.isEmpty() {
 			continue
 		}
 		var b promptBatch
@@ -85,7 +84,7 @@ type promptBatch struct {
 	remaining waitingPrompts
 }
 
-// runPrompts fills in b, and commits its vectors. It leaves the rest of them as soon as a memory arrives.
+// runPrompts fills in b, and commits its vectors. As soon as a memory arrives, it moves the other prompts to b.remaining.
 func (j *Job) runPrompts(ctx context.Context, t graph.Tenant, part waitingPrompts, b *promptBatch) error {
 	started := time.Now()
 	err := j.collectPrompts(t, part, b)
@@ -118,7 +117,8 @@ func (j *Job) runPrompts(ctx context.Context, t graph.Tenant, part waitingPrompt
 	return err
 }
 
-// embedPrompt takes none of the passes that queries wait for. The vector is nil if the model cannot read the text.
+// embedPrompt runs the model outside the limit on concurrent passes, so that no query waits for it. The vector is nil if
+// the model cannot read the text.
 func (j *Job) embedPrompt(ctx context.Context, text string) ([]byte, error) {
 	started := time.Now()
 	var waited time.Duration
@@ -127,7 +127,8 @@ func (j *Job) embedPrompt(ctx context.Context, text string) ([]byte, error) {
 	if !model.ReadsLanguage(text) {
 		return nil, nil
 	}
-	vector, err := model.EmbedFirst(ctx, text, maxPromptTokens, func() { waited += j.pacer.giveWay(maxGivingWay - waited) })
+	pause := func() { waited += j.pacer.giveWay(maxGivingWay - waited) }
+	vector, err := model.EmbedFirst(ctx, text, maxPromptTokens, pause)
 	return quantize(vector), err
 }
 
@@ -166,21 +167,7 @@ func (j *Job) collectPrompts(t graph.Tenant, part waitingPrompts, b *promptBatch
 	if part.scan != nil {
 		b.remaining.scan, err = f.scan(*part.scan)
 	}
-	b.remaining.positions = slices.DeleteFunc(f.found, func(at graph.Position) bool { return slices.Contains(part.positions, at) })
+	isInPart := func(at graph.Position) bool { return slices.Contains(part.positions, at) }
+	b.remaining.positions = slices.DeleteFunc(f.found, isInPart)
 	return err
-}
-
-// readIfWaiting returns nil unless a node is a prompt without a vector, in a session with a user.
-func (f *promptFinder) readIfWaiting(at graph.Position) (*pb.Node, error) {
-	if lacks, err := f.lacksVector(at); err != nil || !lacks {
-		return nil, err
-	}
-	n, err := stored.Decode(f.view.NodeAt(at))
-	if err != nil || n.GetPrompt() == nil {
-		return nil, err
-	}
-	if has, err := f.hasUser(n.Record.Session); err != nil || !has {
-		return nil, err
-	}
-	return n.Node, nil
 }

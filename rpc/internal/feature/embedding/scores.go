@@ -85,7 +85,7 @@ func (q *Query) Scores(view *store.View, nodes search.Positions, admits func(gra
 	return scores, warnings, err
 }
 
-// compared returns a test for the nodes that are in the result of [Query.nearest], among those that it was given.
+// compared returns a test of whether [Query.nearest] has compared a node. It applies only to the nodes that were searched.
 func (q *Query) compared(view *store.View, nearest []Neighbor) func(graph.Position) (bool, error) {
 	oldest := graph.Position(math.MaxInt64)
 	for _, n := range nearest {

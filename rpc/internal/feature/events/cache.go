@@ -1,5 +1,8 @@
 package events
 
+// With a thousand subscribers, one new prompt would be read, decoded and encoded a thousand times. This file lets the
+// followers share the event that the first of them has read.
+
 import (
 	"math"
 	"sync"
@@ -14,7 +17,7 @@ import (
 )
 
 const (
-	// maxCachedBytes limits the cache. Each format in which its events are sent adds up to about as much.
+	// maxCachedBytes limits the cache. The encoded replies take about as much again for each format in use.
 	maxCachedBytes = 4 << 20
 	// eventOverheadBytes is about what an event takes beside its payload.
 	eventOverheadBytes = 512
@@ -24,11 +27,12 @@ const (
 type event struct {
 	key store.EventKey
 	typ pb.EventType
-	// last is true for the deletion of a session.
-	last  bool
-	bytes int
+	// isDeletion is true for the deletion of a session, which is its last event.
+	isDeletion bool
+	bytes      int
 	// validThrough is the last revision at which the event may be sent from the cache.
 	validThrough graph.Revision
+	// reply is the message of StreamEvents. sessionReply is that of SubscribeToSession, and nil until inSession is called.
 	reply        admission.Shared
 	sessionReply atomic.Pointer[admission.Shared]
 }
@@ -37,8 +41,10 @@ type event struct {
 func newEvent(sys store.System, row store.EventRow, stored *logpb.StoredEvent) *event {
 	message := EventOf(sys.Lineage, row.Key, stored)
 	e := &event{
-		key: row.Key, typ: row.Type, last: deletes(stored), bytes: len(message.Payload) + eventOverheadBytes,
-		validThrough: math.MaxUint64, reply: admission.Shared{Message: message},
+		key: row.Key, typ: row.Type, isDeletion: deletes(stored),
+		bytes:        len(message.Payload) + eventOverheadBytes,
+		validThrough: math.MaxUint64,
+		reply:        admission.Shared{Message: message},
 	}
 	if row.Type == pb.EventType_EVENT_TYPE_SESSION_CLOSED { // it has the session's current metadata
 		e.validThrough = fsm.Revision(sys)

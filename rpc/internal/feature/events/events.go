@@ -76,7 +76,7 @@ func (s *Service) SubscribeToSession(req *pb.SubscribeRequest, stream grpc.Serve
 	if err != nil {
 		return err
 	}
-	f := &follower{service: s, tenant: txn.TenantOf(ctx), ends: true}
+	f := &follower{service: s, tenant: txn.TenantOf(ctx), endsAtDeletion: true}
 	f.send = func(e *event) error { return stream.SendMsg(e.inSession(id)) }
 	if err := f.start(ctx, stream, id, req.GetAfterEventId(), req.GetFromBeginning()); err != nil {
 		return err
@@ -105,8 +105,8 @@ type follower struct {
 	types   []pb.EventType // empty for all that are not opt-in
 	// after is the cursor: everything up to it has been sent.
 	after store.EventKey
-	// ends is true if the stream ends with the deletion of the session, and over once that event has been sent.
-	ends, over bool
+	// endsAtDeletion is true if the stream ends with the deletion of the session, and isOver once that event has been read.
+	endsAtDeletion, isOver bool
 	// pastOnly is true if the stream ends when no event remains.
 	pastOnly bool
 	// send passes an event on.
@@ -190,8 +190,8 @@ func (f *follower) restrict(st *txn.Snapshot, session string, resumes bool) (cre
 			break
 		}
 		f.session = row.Session
-		f.ends = true
-		f.over = deletes(stored)
+		f.endsAtDeletion = true
+		f.isOver = deletes(stored)
 		return store.EventKey{}, nil
 	}
 	return store.EventKey{}, missing

@@ -1,5 +1,7 @@
 package events
 
+// This file sends the events after a cursor in chunks, and waits for more.
+
 import (
 	"context"
 	"slices"
@@ -14,7 +16,7 @@ import (
 const (
 	maxChunkEvents = 512
 	maxChunkBytes  = 1 << 20
-	maxChunkRows   = 1 << 14 // those that are not of the wanted types included
+	maxChunkRows   = 1 << 14 // including the rows that the follower skips
 )
 
 // A blocked follower keeps the chunk that it has read. All followers together hold at most maxHeldEvents.
@@ -25,7 +27,8 @@ const (
 
 // chunkEvents returns how many events a follower may read at a time, given the number of followers.
 func (s *Service) chunkEvents() int {
-	return int(min(max(maxHeldEvents/max(s.followers.Load(), 1), minChunkEvents), maxChunkEvents))
+	share := maxHeldEvents / max(s.followers.Load(), 1)
+	return int(min(max(share, minChunkEvents), maxChunkEvents))
 }
 
 // leave counts the end of a stream.
@@ -40,8 +43,8 @@ func (f *follower) follow(ctx context.Context) error {
 	f.service.followers.Add(1)
 	defer f.service.leave()
 	filter := f.filter()
-	for !f.over {
-		c := chunk{most: f.service.chunkEvents()}
+	for !f.isOver {
+		c := chunk{limit: f.service.chunkEvents()}
 		more, err := f.read(&c, filter)
 		if err != nil {
 			return err
@@ -51,7 +54,7 @@ func (f *follower) follow(ctx context.Context) error {
 				return err
 			}
 		}
-		if f.over || f.pastOnly && !more {
+		if f.isOver || f.pastOnly && !more {
 			return nil
 		}
 		if ctx.Err() != nil {
@@ -89,16 +92,17 @@ func (f *follower) advance(to store.EventKey) {
 
 // A chunk is the events that a follower sends before it reads again.
 type chunk struct {
-	events      []*event
-	most, bytes int
+	events []*event
+	// limit bounds the number of events, and bytes is their size.
+	limit, bytes int
 }
 
-func (c *chunk) full() bool { return len(c.events) == c.most || c.bytes > maxChunkBytes }
+func (c *chunk) full() bool { return len(c.events) == c.limit || c.bytes > maxChunkBytes }
 
 // take moves the cursor to an event, and adds the event to the chunk if it was requested.
 func (f *follower) take(c *chunk, e *event) {
 	f.after = e.key
-	f.over = f.ends && e.last
+	f.isOver = f.endsAtDeletion && e.isDeletion
 	if f.wants(e.typ) {
 		c.events = append(c.events, e)
 		c.bytes += e.bytes
@@ -108,9 +112,9 @@ func (f *follower) take(c *chunk, e *event) {
 // read fills a chunk with the next events and advances the cursor. more is true if others may remain. It opens no
 // snapshot if another follower has read the next event.
 func (f *follower) read(c *chunk, filter store.EventFilter) (more bool, err error) {
-	recent := f.service.Engine.Machine.Store().RecentEvents(filter, f.after, c.most)
+	recent := f.service.Engine.Machine.Store().RecentEvents(filter, f.after, c.limit)
 	cached := cacheView{cache: &f.service.cache, tenant: f.tenant, version: recent.Version, revision: recent.UpTo}
-	// The recent events can be one commit behind the snapshot whose last event a stream of past events must reach.
+	// A stream of past events must reach the last event of a snapshot, and the recent events can be one commit behind that.
 	if !recent.Known || f.pastOnly {
 		return f.readStored(c, cached)
 	}
@@ -120,19 +124,19 @@ func (f *follower) read(c *chunk, filter store.EventFilter) (more bool, err erro
 			f.advance(before(key))
 			return f.readStored(c, cached)
 		}
-		if e == nil || c.full() || f.over {
+		if e == nil || c.full() || f.isOver {
 			return true, nil
 		}
 		f.take(c, e)
 	}
-	if len(recent.Keys) == c.most {
+	if len(recent.Keys) == c.limit {
 		return true, nil
 	}
 	f.advance(endOf(recent.UpTo))
 	return false, nil
 }
 
-// readStored is read from a new snapshot. It adds the events to the cache.
+// readStored is like read, but opens a snapshot. It adds the events to the cache.
 func (f *follower) readStored(c *chunk, cached cacheView) (more bool, err error) {
 	snap := f.service.Engine.Machine.Store().Snapshot()
 	defer snap.Close()
@@ -153,7 +157,7 @@ func (f *follower) readStored(c *chunk, cached cacheView) (more bool, err error)
 		if err != nil {
 			return false, err
 		}
-		if c.full() || rows == maxChunkRows || f.over {
+		if c.full() || rows == maxChunkRows || f.isOver {
 			return true, nil
 		}
 		f.after = row.Key
@@ -181,7 +185,7 @@ func (f *follower) readStored(c *chunk, cached cacheView) (more bool, err error)
 
 // shows reports whether an event type was requested or may end the stream.
 func (f *follower) shows(t pb.EventType) bool {
-	mayEnd := f.ends && t == pb.EventType_EVENT_TYPE_SESSION_CLOSED
+	mayEnd := f.endsAtDeletion && t == pb.EventType_EVENT_TYPE_SESSION_CLOSED
 	return f.wants(t) || mayEnd
 }
 

@@ -235,7 +235,7 @@ func TestATrimmedEventIsNotServedFromTheCache(t *testing.T) {
 		f.Prompt(session, "x")
 		synctest.Wait()
 		f.trimAll() // a later deletion could not redact it
-		c := chunk{most: maxChunkEvents}
+		c := chunk{limit: maxChunkEvents}
 		_, err := slow.read(&c, slow.filter())
 		graphtest.WantReason(t, err, graph.OutOfRange, "EVENTS_TRIMMED", "")
 	})

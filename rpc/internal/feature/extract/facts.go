@@ -194,8 +194,16 @@ func refused(err error) bool {
 	return byPlugin || errors.Is(err, graph.Invalid) || errors.Is(err, graph.Precondition)
 }
 
-// memoriesToShow returns the first memories that fit, after the plugins. It skips JSON values unless withValues is set.
-func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string, withValues bool) (shown []shownMemory, err error) {
+// shownKinds says whether the model sees JSON memories too.
+type shownKinds int
+
+const (
+	onlyTexts shownKinds = iota
+	textsAndValues
+)
+
+// memoriesToShow returns the first memories that fit, after the plugins.
+func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string, kinds shownKinds) (shown []shownMemory, err error) {
 	err = r.view(t, func(st *txn.Snapshot, s *session) error {
 		left := maxInputBytes - min(b.bytes, maxBatchBytes) - b.requestBytes - len(r.addedInstructions())
 		withheld := r.Memories.Quarantined(st)
@@ -210,7 +218,7 @@ func (r *run) memoriesToShow(t *txn.Txn, b *batch, ids []string, withValues bool
 				continue
 			}
 			entries := []shownMemory{r.shownText(s, n.Node)}
-			if m := stored.Memory(n.Node); withValues && m.Json != "" {
+			if m := stored.Memory(n.Node); kinds == textsAndValues && m.Json != "" {
 				entries = shownParts(st, m, terms)
 			}
 			for _, entry := range entries {

@@ -40,7 +40,7 @@ func (a *attempt) probeIfSuspect(ctx context.Context) error {
 		return nil
 	}
 	a.Count(eventCallFailed, 1)
-	refusal := &graph.Error{Kind: graph.Precondition, Reason: reasonUnavailable, Message: a.describe(err, answer{}) + "; no memory has changed"}
+	refusal := &graph.Error{Kind: graph.Precondition, Reason: reasonUnavailable, Message: a.explain(err, answer{}) + "; no memory has changed"}
 	return jobfailure.WithCodeOf(refusal, err)
 }
 
@@ -67,8 +67,8 @@ func describe(err error, answer answer) string {
 	return "the extraction endpoint gave no valid reply within EXTRACTION_TIMEOUT"
 }
 
-// describe adds the likely causes if the endpoint refuses every request.
-func (a *attempt) describe(err error, answer answer) string {
+// explain describes a failure, and adds the likely causes if the endpoint refuses every request.
+func (a *attempt) explain(err error, answer answer) string {
 	if a.probeFailed && chat.IsBadRequest(err) {
 		return describe(err, answer) + ", also to a request without messages: check the key, the account's balance and the model"
 	}
@@ -81,7 +81,7 @@ func (a *attempt) modelError(err error, answer answer) error {
 		a.Logger.Warn("a call of the extraction endpoint failed", "error", err)
 	}
 	refusal := &graph.Error{Kind: graph.Precondition, Reason: reasonFailed, Message: fmt.Sprintf(
-		"%s; no memory has changed, and the call is recorded as %s", a.describe(err, answer), a.CallId)}
+		"%s; no memory has changed, and the call is recorded as %s", a.explain(err, answer), a.CallId)}
 	flagged := isForbidden(err) && !a.probeFailed
 	isOutage := chat.IsOutage(err) && !flagged || chat.IsBadRequest(err) && a.probeFailed
 	if isOutage || a.probeFailed && a.byJob { // a request keeps the reason that earlier releases returned

@@ -42,13 +42,9 @@ func (a *attempt) withQuarantined(st *txn.Snapshot, o *outcome, requests []withd
 		terms := search.TermsOf(w.quote)
 		isMentioned := func(text string) bool { return search.SharesWord(memory.PlainQuery(text), terms) }
 		for _, m := range a.quarantined {
-			var values []string
-			for _, part := range memory.ForgettableParts(m) {
-				if isMentioned(part.String) {
-					values = append(values, part.String)
-				}
-			}
-			if slices.Contains(o.forgotten, m.Id) || !isMentioned(m.Text) && len(values) == 0 {
+			values := mentionedStrings(m, isMentioned)
+			isConcerned := isMentioned(m.Text) || len(values) > 0
+			if !isConcerned || slices.Contains(o.forgotten, m.Id) {
 				continue
 			}
 			refusal, _, err := a.checkMemory(st, m.Id, user, w.Request)
@@ -66,4 +62,14 @@ func (a *attempt) withQuarantined(st *txn.Snapshot, o *outcome, requests []withd
 		}
 	}
 	return all, nil
+}
+
+// mentionedStrings returns the strings of a JSON memory that a request mentions.
+func mentionedStrings(m *pb.Memory, isMentioned func(string) bool) (mentioned []string) {
+	for _, part := range memory.ForgettableParts(m) {
+		if isMentioned(part.String) {
+			mentioned = append(mentioned, part.String)
+		}
+	}
+	return mentioned
 }

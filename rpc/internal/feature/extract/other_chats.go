@@ -21,7 +21,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 )
 
-// The reply to a request waits otherChatsWait for the user's other chats, or one in otherChatsShare of a longer deadline.
+// The reply to a request waits otherChatsWait for the user's other chats, or 1/otherChatsShare of its deadline if that is longer.
 const (
 	otherChatsWait  = 2 * time.Second
 	otherChatsShare = 15

@@ -143,7 +143,7 @@ func (a *attempt) askPage(ctx context.Context) (err error) {
 	if a.facts != nil { // the answer is recorded
 		return nil
 	}
-	memories, err := a.memoriesToShow(a.t, a.batch, a.broad.memoryIDs, true)
+	memories, err := a.memoriesToShow(a.t, a.batch, a.broad.memoryIDs, textsAndValues)
 	if err != nil || len(memories) == 0 {
 		return err
 	}

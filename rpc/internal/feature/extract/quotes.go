@@ -23,7 +23,8 @@ func quoted(passages []passage, quote string) *passage {
 	quote = lettersOf(quote)
 	for i := len(passages) - 1; i >= 0 && quote != ""; i-- {
 		letters := passages[i].letters
-		if letters == quote || len(quote) >= minQuoteBytes && strings.Contains(letters, quote) {
+		isPart := len(quote) >= minQuoteBytes && strings.Contains(letters, quote)
+		if letters == quote || isPart {
 			return &passages[i]
 		}
 	}
@@ -49,9 +50,11 @@ func (p passage) asWritten(quote string) string {
 	if letters == "" || from < 0 || strings.Contains(p.Text, quote) {
 		return quote
 	}
-	start, passed := 0, 0
+	to := from + len(letters)
+	// start and i are offsets in p.Text. passed is the offset in p.letters that corresponds to i.
+	var start, passed int
 	for i, r := range p.Text {
-		if passed >= from+len(letters) && !unicode.IsMark(r) {
+		if passed >= to && !unicode.IsMark(r) {
 			return p.Text[start:i]
 		}
 		if passed <= from {

@@ -45,7 +45,7 @@ func (a *attempt) recheck(ctx context.Context) error {
 		return err
 	}
 	first := a.output
-	memories, err := a.memoriesToShow(a.t, a.batch, first.shown, true)
+	memories, err := a.memoriesToShow(a.t, a.batch, first.shown, textsAndValues)
 	if err != nil {
 		return err
 	}

@@ -276,7 +276,7 @@ func (a *attempt) ask(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	memories, err := a.memoriesToShow(a.t, a.batch, ids, false)
+	memories, err := a.memoriesToShow(a.t, a.batch, ids, onlyTexts)
 	if err == nil {
 		err = a.call(ctx, memories)
 	}
@@ -287,7 +287,7 @@ func (a *attempt) ask(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	memories, err = a.memoriesToShow(a.t, a.batch, appendNew(near, a.shown...), false)
+	memories, err = a.memoriesToShow(a.t, a.batch, appendNew(near, a.shown...), onlyTexts)
 	if err != nil || !slices.ContainsFunc(memories, func(m shownMemory) bool { return !slices.Contains(a.shown, m.ID) }) {
 		return err
 	}

@@ -3,8 +3,8 @@ package extract
 // This file lets a request to forget reach JSON memories, such as the items of a LangGraph store. They may hold any state
 // of the application, so the model sees them only once it has reported a request.
 //
-// It sees {"note": "Is pregnant", "seat": "aisle"} as two memories, one for each string. The id that it names thereby says
-// which string must go before recall returns the value again.
+// It sees {"note": "Is pregnant", "seat": "aisle"} as two memories, one for each string, and names the one to forget.
+// Recall withholds the value until the application has removed that string.
 
 import (
 	"context"
@@ -21,7 +21,7 @@ import (
 const (
 	// partSeparator follows the id of a JSON memory in the id of one of its parts.
 	partSeparator = "#"
-	// maxShownParts bounds the parts of one value that a call has, so that others fit too.
+	// maxShownParts bounds the parts of one value that the model sees, so that other memories fit too.
 	maxShownParts = 50
 )
 
@@ -64,37 +64,19 @@ func namedStrings(st *txn.Snapshot, m *pb.Memory, request forgetRequest) (named 
 }
 
 // askAboutValues replaces an answer that has a request to forget with one for which the model also saw the user's JSON
-// memories. It makes no call if there are none, or if the answer is such a one.
+// memories. It makes no call if the user has none, or if the model has already seen one.
 func (a *attempt) askAboutValues(ctx context.Context) error {
 	request := a.lastOwnRequest()
 	if request == nil || a.doubted != nil {
 		return nil
 	}
-	reach, err := a.reachOf(ctx, request)
-	if err != nil || reach == nil || len(reach.valueIDs) == 0 {
-		return err
-	}
-	isValue := func(id string) bool { return slices.Contains(reach.valueIDs, id) }
-	if slices.ContainsFunc(a.shown, isValue) {
-		return nil
-	}
-	named, err := a.nearFacts(ctx, a.output, a.shown)
-	if err != nil {
-		return err
-	}
-	nearest, err := a.nearest(ctx, a.query(), 0)
-	if err != nil {
-		return err
-	}
-	nearest = slices.DeleteFunc(nearest, func(id string) bool { return !isValue(id) })
-	named = slices.DeleteFunc(named, func(id string) bool { return !slices.Contains(a.shown, id) })
-	memories, err := a.memoriesToShow(a.t, a.batch, appendNew(named, slices.Concat(nearest, reach.valueIDs, a.shown)...), true)
-	if err != nil || !slices.ContainsFunc(memories, func(m shownMemory) bool { return isValue(m.memoryID()) }) {
+	memories, err := a.memoriesWithValues(ctx, request)
+	if err != nil || len(memories) == 0 {
 		return err
 	}
 	first := a.output
 	err = a.call(ctx, memories)
-	if err == nil && len(a.requests) == 0 { // the answers disagree, and a doubt withholds
+	if err == nil && len(a.requests) == 0 { // the answers disagree, and to forget is the safer choice
 		a.requests = first.requests
 	}
 	isLastAttempt := a.Failures >= maxFailures && !a.isOutage(err)
@@ -104,6 +86,34 @@ func (a *attempt) askAboutValues(ctx context.Context) error {
 	a.output = first
 	a.warn("the request to forget in message " + request.Id + " reaches no JSON value, because the model call " + a.CallId + " has failed")
 	return nil
+}
+
+// memoriesWithValues returns the memories to show for a request to forget, or nil if the model would see no new JSON memory.
+func (a *attempt) memoriesWithValues(ctx context.Context, request *pb.Node) ([]shownMemory, error) {
+	reach, err := a.reachOf(ctx, request)
+	if err != nil || reach == nil || len(reach.valueIDs) == 0 {
+		return nil, err
+	}
+	isValue := func(id string) bool { return slices.Contains(reach.valueIDs, id) }
+	if slices.ContainsFunc(a.shown, isValue) {
+		return nil, nil
+	}
+	named, err := a.nearFacts(ctx, a.output, a.shown)
+	if err != nil {
+		return nil, err
+	}
+	named = slices.DeleteFunc(named, func(id string) bool { return !slices.Contains(a.shown, id) })
+	nearestValues, err := a.nearest(ctx, a.query(), 0)
+	if err != nil {
+		return nil, err
+	}
+	nearestValues = slices.DeleteFunc(nearestValues, func(id string) bool { return !isValue(id) })
+	ids := appendNew(named, slices.Concat(nearestValues, reach.valueIDs, a.shown)...)
+	memories, err := a.memoriesToShow(a.t, a.batch, ids, textsAndValues)
+	if err != nil || !slices.ContainsFunc(memories, func(m shownMemory) bool { return isValue(m.memoryID()) }) {
+		return nil, err
+	}
+	return memories, nil
 }
 
 // isOutage reports whether a call has failed because of the endpoint, so that it does not count against the batch.

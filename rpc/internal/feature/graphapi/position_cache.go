@@ -11,12 +11,14 @@ import (
 // cachedPositions is the number of slots of a positionCache, which take 1 MiB.
 const cachedPositions = 1 << 16
 
-// idField is the number of Node.id.
+// idField is the protobuf field number of Node.id.
 const idField = 1
 
 var positionSeed = maphash.MakeSeed()
 
-// A positionCache saves the first of the two seeks of a read by id, that for the position, if the id was read recently.
+// A read by id takes two seeks: one for the node's position, and one for the node. A positionCache saves the first if the
+// id was read recently.
+//
 // An entry is only a hint: the node is always read from the caller's snapshot, and must have the id. So no write, deletion
 // or restore has to invalidate it, and tenants can share it. The zero value is empty.
 type positionCache [cachedPositions]struct{ hash, position atomic.Uint64 }

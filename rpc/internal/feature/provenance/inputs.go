@@ -130,7 +130,7 @@ func MayHaveSource(v graph.View, session graph.Position, source string) (bool, e
 // maxSourceDocuments bounds the positions that a SourceDocuments holds.
 const maxSourceDocuments = 100_000
 
-// SourceDocuments has at least the documents that MayHaveSource finds for a source.
+// SourceDocuments are the documents of a source. They include all that MayHaveSource finds.
 type SourceDocuments struct {
 	view      graph.View
 	positions map[graph.Position]bool
@@ -163,17 +163,24 @@ func LookUpSource(st *txn.Snapshot, source string) (*SourceDocuments, error) {
 	if len(d.positions) > maxComparedDocuments {
 		return d, nil
 	}
+	if err := d.readSessions(); err != nil {
+		return nil, err
+	}
+	return d, nil
+}
+
+func (d *SourceDocuments) readSessions() error {
 	d.sessions = map[graph.Position]bool{}
 	for _, at := range slices.Sorted(maps.Keys(d.positions)) {
 		rec, found, err := d.view.NodeAt(at)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if found {
 			d.sessions[rec.Session] = true
 		}
 	}
-	return d, nil
+	return nil
 }
 
 // AreIn reports whether a session has one of the documents. It reads no node, and charges the index that it reads to a budget.

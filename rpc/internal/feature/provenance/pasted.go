@@ -13,8 +13,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 )
 
-// readersOfPasted yields the responses that were given a reached document as a part of a response's prompt. It notes the
-// documents as the walk expands them, which is before their responses.
+// readersOfPasted takes a response whose prompt has a reached document pasted in, and yields the responses that recalled
+// that prompt with the document. It also collects those documents, which the walk expands before their responses.
 func (w *reacher) readersOfPasted(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
 		if n.Type == stored.DocumentType {
@@ -42,8 +42,8 @@ func (w *reacher) readersOfPasted(r *reader, n *node) iter.Seq[link] {
 	}
 }
 
-// readersWith yields the responses that saw a recalled turn, if their input passes a test. holder names that turn: it is
-// a message with a link, or a response with memory_ids.
+// readersWith yields the responses that saw a recalled turn, if their input passes a test. holder is the node that refers
+// to that turn: a message with a link, or a response with memory_ids.
 func (r *reader) readersWith(holder *node, test func(message *node) bool) iter.Seq[*node] {
 	return func(yield func(*node) bool) {
 		switch {

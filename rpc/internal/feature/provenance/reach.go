@@ -29,9 +29,9 @@ type Reached struct {
 	Inferred          bool
 	Type              pb.NodeType
 	Position, Session graph.Position
-	// copyKeys are the lookup keys of an answer's resent copies. setting is set if it has any.
-	copyKeys [][]byte
-	setting  setting
+	// copyKeys are the lookup keys of an answer's resent copies. circumstances is set if it has any.
+	copyKeys      [][]byte
+	circumstances circumstances
 }
 
 // carries reports whether a relation passes on the content of a source. A correction does not pass on what it corrects,
@@ -132,7 +132,7 @@ func (w *reacher) add(found Reached, n *node) {
 		found.Session = n.session
 		found.copyKeys = w.copyKeys(n)
 		if len(found.copyKeys) > 0 {
-			found.setting = w.settingOfOriginal(n)
+			found.circumstances = w.originalCircumstances(n)
 		}
 	}
 	w.reached[found.ID] = &found

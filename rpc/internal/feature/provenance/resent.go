@@ -144,7 +144,7 @@ func (r *reader) copyKeys(n *node) (keys [][]byte) {
 // [Baseline.originalOf] takes its place.
 func copiesElsewhere(r *reader, n *node) iter.Seq[link] {
 	return func(yield func(link) bool) {
-		original := sync.OnceValue(func() setting { return r.settingOfOriginal(n) })
+		original := sync.OnceValue(func() circumstances { return r.originalCircumstances(n) })
 		for _, key := range r.copyKeys(n) {
 			for at, err := range r.view.Lookup(0, key) {
 				if !r.spend(rowSteps, err) {
@@ -160,27 +160,28 @@ func copiesElsewhere(r *reader, n *node) iter.Seq[link] {
 	}
 }
 
-// A setting tells equal exchanges apart. Each field is empty if it is unknown.
-type setting struct {
+// circumstances distinguish answers that have the same question and text. Each field is empty if it is unknown.
+type circumstances struct {
 	user string
 	// previousAnswer is the digest of the answer before the question.
 	previousAnswer string
 	// opensChat is true for the first answer of a session.
 	opensChat bool
-	// resentAt is when an answer was stored that is a copy itself.
+	// resentAt is when the answer was stored, if it is a copy itself.
 	resentAt int64
 }
 
-// excludes reports whether the setting of a copy shows that it has another original. A history may have lost its beginning.
-func (s setting) excludes(original setting) bool {
+// excludes reports whether the circumstances of a copy show that it has another original. A copy without a previous answer
+// shows nothing, because a resent history may have lost its beginning.
+func (s circumstances) excludes(original circumstances) bool {
 	differ := func(a, b string) bool { return a != "" && b != "" && a != b }
 	isLaterInChat := s.previousAnswer != "" && original.previousAnswer == "" && original.opensChat
 	isEarlierCopy := s.resentAt < original.resentAt
 	return isLaterInChat || isEarlierCopy || differ(s.user, original.user) || differ(s.previousAnswer, original.previousAnswer)
 }
 
-func (r *reader) settingOf(answer *node) setting {
-	s := setting{user: r.userOf(answer)}
+func (r *reader) circumstancesOf(answer *node) circumstances {
+	s := circumstances{user: r.userOf(answer)}
 	if answer.fromHistory && len(answer.keys) > 0 { // an imported answer has no keys
 		s.resentAt = answer.created
 	}
@@ -193,9 +194,9 @@ func (r *reader) settingOf(answer *node) setting {
 	return s
 }
 
-// settingOfOriginal is settingOf with opensChat, which takes another read.
-func (r *reader) settingOfOriginal(answer *node) setting {
-	s := r.settingOf(answer)
+// originalCircumstances is circumstancesOf with opensChat, which takes another read.
+func (r *reader) originalCircumstances(answer *node) circumstances {
+	s := r.circumstancesOf(answer)
 	for first := range r.nodes(graph.Walk{Session: answer.session, Type: responseType, OldestFirst: true}, anyType) {
 		s.opensChat = first.Id == answer.Id
 		break
@@ -204,13 +205,15 @@ func (r *reader) settingOfOriginal(answer *node) setting {
 }
 
 // mayBeCopyOf reports whether a resent answer may be the copy of an equal one. Many chats have the same stock answer, so it
-// is not if it has another setting, or if an earlier call of its own session gave it.
-func (r *reader) mayBeCopyOf(resent *node, originalID string, original setting) bool {
-	own := r.settingOf(resent)
+// is not if its circumstances differ, or if an earlier call of its own session gave it.
+func (r *reader) mayBeCopyOf(resent *node, originalID string, original circumstances) bool {
+	own := r.circumstancesOf(resent)
 	if own.excludes(original) {
 		return false
 	}
-	if own.previousAnswer == "" && original.previousAnswer != "" && r.equalsOpening(resent) { // no shortened history is needed
+	// A copy may lack the previous answer because its history was shortened, or because its original opened a chat.
+	lacksPreviousAnswer := own.previousAnswer == "" && original.previousAnswer != ""
+	if lacksPreviousAnswer && r.equalsOpening(resent) {
 		return false
 	}
 	messages := r.messagesOf(resent.session)
@@ -226,7 +229,7 @@ func (r *reader) mayBeCopyOf(resent *node, originalID string, original setting) 
 	return !hasOtherOriginal
 }
 
-// equalsOpening reports whether a call of the user of a resent answer opened a chat with its text.
+// equalsOpening reports whether a chat of the same user began with a call that gave the resent answer.
 func (r *reader) equalsOpening(resent *node) bool {
 	for _, key := range resent.keys {
 		read := 0
@@ -237,7 +240,7 @@ func (r *reader) equalsOpening(resent *node) bool {
 			read++
 			equal := r.byPosition(at)
 			isOwnCall := equal != nil && equal.call != nil && r.userOf(equal) == r.userOf(resent)
-			if isOwnCall && r.settingOfOriginal(equal).opensChat {
+			if isOwnCall && r.originalCircumstances(equal).opensChat {
 				return true
 			}
 		}

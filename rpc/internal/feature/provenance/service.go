@@ -67,14 +67,15 @@ func (s *Service) Provenance(ctx context.Context, req *pb.ProvenanceRequest) (*p
 	return reply, nil
 }
 
-// walk starts a long walk again once it has its share of memory, so that it holds none while it waits. The share leaves room
-// for the search of a small erasure.
+// walk first tries a short walk. If that needs more rows, it waits for a share of memory and starts over, so that it holds
+// no memory while it waits.
 func (s *Service) walk(ctx context.Context, t graph.Tenant, q Query, v graph.View, start *pb.Node) (*pb.ProvenanceResponse, error) {
 	reply, needsMore, err := q.walk(v, start, shortWalkRows)
 	if err != nil || !needsMore {
 		return reply, err
 	}
-	rows := min(maxRows, s.Memory.Limit()*3/4/memoryPerRow)
+	maxBytes := s.Memory.Limit() * 3 / 4 // the rest is for the search of a small erasure
+	rows := min(maxRows, maxBytes/memoryPerRow)
 	release, err := s.Memory.Reserve(ctx, t, rows*memoryPerRow)
 	if err != nil {
 		return nil, err

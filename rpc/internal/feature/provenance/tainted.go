@@ -91,7 +91,7 @@ func (b *Baseline) originalOf(r *reader, n *node) string {
 	defer b.mu.RUnlock()
 	for _, key := range n.keys {
 		for _, id := range b.byCopyKey[string(key)] {
-			if original := b.Reached[id]; r.mayBeCopyOf(n, id, original.setting) {
+			if original := b.Reached[id]; r.mayBeCopyOf(n, id, original.circumstances) {
 				return id
 			}
 		}

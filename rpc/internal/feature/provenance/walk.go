@@ -72,7 +72,7 @@ func CanWalk(t pb.NodeType) bool { return !graph.Hidden(t) || HasContent(t) }
 
 type linkKey struct{ from, to, relation string }
 
-// walk returns the provenance of start, which is a node of v, and reports whether it needed to read more than some rows.
+// walk returns the provenance of start, which is a node of v. needsMore is true if the limit on rows has cut it short.
 func (q Query) walk(v graph.View, start *pb.Node, rows int) (_ *pb.ProvenanceResponse, needsMore bool, _ error) {
 	if !CanWalk(start.Type) {
 		return nil, false, graph.Invalidf("node_id", "%s is %v, which has no provenance", start.Id, start.Type)

@@ -30,24 +30,30 @@ func (f *Filter) HasArchivedDocument(n *pb.Node) (since time.Time, has bool) {
 	return f.copies.Node(copies[n.Id]).GetCreatedAt().AsTime(), true
 }
 
-// findArchivedCopies returns the id of a quarantine for each such copy in a session.
+// findArchivedCopies maps the id of each such copy in a session to the id of its quarantine.
 func (f *Filter) findArchivedCopies(sessionID string) map[string]string {
 	byDigest := map[string]string{}
-	for _, id := range f.copies.Conversation(sessionID)[1:] {
-		if prompts := f.archivedPromptsWithDocument(id); len(prompts) > 0 {
-			f.eachMessage(id, func(nodeID, digest string) { byDigest[digest] = cmp.Or(byDigest[digest], prompts[nodeID]) })
+	for _, otherID := range f.copies.Conversation(sessionID)[1:] {
+		prompts := f.archivedPromptsWithDocument(otherID)
+		if len(prompts) == 0 {
+			continue
 		}
+		f.eachMessage(otherID, func(nodeID, digest string) {
+			byDigest[digest] = cmp.Or(byDigest[digest], prompts[nodeID])
+		})
 	}
 	copies := map[string]string{}
 	if len(byDigest) > 0 {
-		f.eachMessage(sessionID, func(nodeID, digest string) { copies[nodeID] = cmp.Or(copies[nodeID], byDigest[digest]) })
+		f.eachMessage(sessionID, func(nodeID, digest string) {
+			copies[nodeID] = cmp.Or(copies[nodeID], byDigest[digest])
+		})
 	}
 	f.err = cmp.Or(f.err, f.copies.Err)
 	return copies
 }
 
-// archivedPromptsWithDocument returns the id of a quarantine for each prompt of an archived session whose call had a
-// document that it affects.
+// archivedPromptsWithDocument finds the prompts of an archived session whose call had an affected document. It maps the id
+// of each to the id of the quarantine.
 func (f *Filter) archivedPromptsWithDocument(sessionID string) map[string]string {
 	affected := map[string]string{}
 	f.eachMember(sessionID, stored.DocumentType, func(document *pb.Node) (more bool) {
@@ -77,7 +83,8 @@ func (f *Filter) archivedPromptsWithDocument(sessionID string) map[string]string
 // eachMessage visits the messages of a session, each with as much of its digest as an archived one keeps.
 func (f *Filter) eachMessage(sessionID string, visit func(nodeID, digest string)) {
 	f.eachMember(sessionID, stored.EntryType, func(n *pb.Node) (more bool) {
-		visit(stored.Entry(n).GetNodeId(), string(recorded.KeptDigest(stored.Entry(n).GetDigest())))
+		e := stored.Entry(n)
+		visit(e.GetNodeId(), string(recorded.KeptDigest(e.GetDigest())))
 		return true
 	})
 }

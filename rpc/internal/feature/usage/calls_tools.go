@@ -75,11 +75,12 @@ func (l *listing) containsText(e *entry) (bool, error) {
 	}), cmp.Or(err, otherErr)
 }
 
-// findByText is for a scan that is not in the order of the list, and so cannot stop. It lets the scan rank as many
-// invocations as the budget can read, and only then reads their texts.
+// findByText searches the texts within the budget. A scan that is not in the order of the list cannot stop early, so it
+// first ranks as many invocations as the budget can read, and only their texts are read afterwards.
 func (l *listing) findByText(scan func() error) error {
-	limit, most := l.limit, l.Rows.Budget.MaxNodes()
-	l.limit = most
+	limit := l.limit
+	maxRead := l.Rows.Budget.MaxNodes()
+	l.limit = maxRead
 	l.accept = func(*entry) (bool, error) { return true, nil }
 	if err := scan(); err != nil {
 		return err
@@ -87,7 +88,7 @@ func (l *listing) findByText(scan func() error) error {
 	candidates := l.items
 	l.top = top{limit: limit, cursor: l.cursor}
 	for i, candidate := range candidates {
-		if i == most {
+		if i == maxRead {
 			l.stop = &candidates[i-1].Place
 			break
 		}

@@ -28,7 +28,7 @@ type line struct {
 	// unpricedTier is the service tier of calls that cost the standard price because their tier has none.
 	unpricedTier string
 	media        prices.Media
-	// lacks names the media price for lack of which the calls are unpriced.
+	// lacks names the missing media price that leaves the calls unpriced.
 	lacks string
 }
 
@@ -97,6 +97,13 @@ type subtotal struct {
 	priced int64
 }
 
+// addCost adds the cost of the calls of a line.
+func (s *subtotal) addCost(l line, t *totals) {
+	cost, priced := l.cost(t)
+	s.sum += cost
+	s.priced += priced
+}
+
 // cost is nil if no call is priced.
 func (s *subtotal) cost() *float64 { return rounded(s.sum, s.priced > 0) }
 
@@ -123,7 +130,8 @@ func (t *tally) row(currency string) *pb.UsageRow {
 			continue
 		}
 		if l.rate != nil {
-			lost.sum, lost.priced = lost.sum+l.lostCost(calls), lost.priced+calls.counters[lostTokens]
+			lost.sum += l.lostCost(calls)
+			lost.priced += calls.counters[lostTokens]
 		}
 		sum, priced := l.cost(calls)
 		kind.add(calls, 1)

@@ -43,8 +43,8 @@ func (t *top) add(item ranked) {
 	t.items = t.items[:min(len(t.items), t.limit+1)]
 }
 
-// continuesBelow ends a candidate of a search that has yet to see only the sort keys below p. If the budget is spent, it ends
-// the page at p, unless the next page would then begin no further on.
+// continuesBelow charges a candidate to the budget, and reports whether the search may go on. The search must have seen
+// every sort key at or above p. If the budget is spent, the page ends at p, unless the next page would make no progress.
 func (t *top) continuesBelow(p graph.Place, budget *paging.Budget) bool {
 	if budget.Next() || !t.admits(p) {
 		return true

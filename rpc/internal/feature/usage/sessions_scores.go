@@ -14,17 +14,17 @@ import (
 // maxScoredCalls bounds the memory of findScoredCalls.
 const maxScoredCalls = 1 << 20
 
-// findScoredCalls lists the calls of the query's span whose scores meet each filter or, if that selects the unscored, that have
-// the score. If all entries are read, that is cheaper than a lookup for each.
+// findScoredCalls lists, for each filter, the calls of the query's span whose scores meet it. For a filter that selects the
+// unscored calls, it lists those that have the score. If all entries are read, that is cheaper than a lookup for each.
 func (s *callFilter) findScoredCalls(ctx context.Context) error {
 	s.scoredCalls = map[scoreFilter]map[graph.Position]bool{}
-	room := maxScoredCalls
+	remaining := maxScoredCalls
 	for _, f := range s.scores {
 		calls := map[graph.Position]bool{}
 		// The scores of a call have its time, so answers holds only those of one instant.
 		answers := map[ratedAnswer]scoring.Ratings{}
 		var instant int64
-		judge := func() error {
+		addMatches := func() error {
 			defer clear(answers)
 			for answer, ratings := range answers {
 				matches, err := s.matcherOf(f)
@@ -41,17 +41,17 @@ func (s *callFilter) findScoredCalls(ctx context.Context) error {
 		err := s.scanEntries(ctx, rows, func(e *entry) (_ bool, err error) {
 			if e.time != instant {
 				instant = e.time
-				err = judge()
+				err = addMatches()
 			}
 			key := ratedAnswer{call: e.call, trace: e.trace}
 			answers[key] = append(answers[key], scoring.Rating{Number: e.number, Label: e.label})
-			room--
-			return room > 0, err
+			remaining--
+			return remaining > 0, err
 		})
-		if err != nil || room <= 0 {
+		if err != nil || remaining <= 0 {
 			return err
 		}
-		if err := judge(); err != nil {
+		if err := addMatches(); err != nil {
 			return err
 		}
 		s.scoredCalls[f] = calls

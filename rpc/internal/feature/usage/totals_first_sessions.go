@@ -1,8 +1,10 @@
 package usage
 
-// A query by session returns a limited number of rows, so this file reads only the sessions that can be among them. For the
-// ten dearest sessions of May, it goes down the ranking by cost, which bounds what a session cost in May, until ten that it has
-// read cost more than the next can. The total then comes from the rollups.
+// A query by session returns a limited number of rows, so this file reads only the sessions that can be among them.
+//
+// Take the ten most expensive sessions of May. A session's whole cost is an upper bound of its cost in May. So the query goes
+// down the ranking by whole cost, and stops once ten sessions cost more in May than the next one cost at all. The total of
+// the reply then comes from the rollups.
 
 import (
 	"cmp"
@@ -21,12 +23,15 @@ import (
 const (
 	// byID is the order of a query without order_by. The others are indexes of sessionOrders.
 	byID = -1
-	// minNamedSessions is the fewest sessions whose ids are read at once.
-	minNamedSessions = 256
-	// A query that must read on takes queueGrowth times as many sessions, and checks its rows after each 1/checkShare more.
-	queueGrowth, checkShare = 4, 8
+	// minIDBatch is the fewest sessions whose ids are read at once.
+	minIDBatch = 256
+	// Each refill of a sessionQueue takes queueGrowth times as many sessions as the previous one.
+	queueGrowth = 4
+	// A query that has read n sessions reads at least n/checkShare more before it checks again whether it can stop.
+	checkShare = 8
 )
 
+// ordersOfSessions has the order for each supported value of order_by.
 var ordersOfSessions = map[string]int{"": byID, "cost": 0, "total_tokens": 1, "calls": 2}
 
 // A sessionRow is the sort key of a session's row, or an upper bound of that.
@@ -49,7 +54,7 @@ func (q *Query) canSelectSessions() bool {
 	return hasOrder && selectsAll && slices.Equal(q.groupBy, []string{"session"})
 }
 
-// readFirstSessions reads sessions until more than the limit of rows precede all others.
+// readFirstSessions reads sessions until it has the rows of the reply and one more, and no unread session can precede them.
 func (a *aggregation) readFirstSessions(ctx context.Context) error {
 	queue, err := a.newSessionQueue()
 	if err != nil {
@@ -58,24 +63,29 @@ func (a *aggregation) readFirstSessions(ctx context.Context) error {
 	if queue == nil {
 		return a.readSessions(ctx)
 	}
-	// unsettled has the rows that an unread session may precede.
-	var unsettled []sessionRow
-	for missing, read := a.rowLimit()+1, 0; missing > 0; {
+	// A row is final if no unread session can precede it. tentative has the others.
+	var tentative []sessionRow
+	var read, found int
+	for {
+		final := found - len(tentative)
+		missing := a.rowLimit() + 1 - final
+		if missing <= 0 {
+			return a.readWholeTotal(ctx)
+		}
 		next, err := queue.take(ctx, max(missing, read/checkShare))
 		if err != nil || len(next) == 0 {
 			return err
 		}
-		last := next[len(next)-1]
+		lowestBound := next[len(next)-1] // readSessionRows reorders next
 		rows, err := a.readSessionRows(ctx, next, queue.order)
 		if err != nil {
 			return err
 		}
 		read += len(next)
-		missing -= len(unsettled) + len(rows)
-		unsettled = slices.DeleteFunc(append(unsettled, rows...), func(row sessionRow) bool { return row.compare(last) <= 0 })
-		missing += len(unsettled)
+		found += len(rows)
+		isFinal := func(row sessionRow) bool { return row.compare(lowestBound) <= 0 }
+		tentative = slices.DeleteFunc(append(tentative, rows...), isFinal)
 	}
-	return a.readWholeTotal(ctx)
 }
 
 // readSessionRows adds some sessions to the query, and returns the sort keys of those that have a row.
@@ -97,6 +107,7 @@ func (a *aggregation) readSessionRows(ctx context.Context, sessions []sessionRow
 	return rows, nil
 }
 
+// readWholeTotal reads the total of all sessions from the rollups.
 func (a *aggregation) readWholeTotal(ctx context.Context) error {
 	ungrouped := *a.Query
 	ungrouped.groupBy = nil
@@ -123,8 +134,9 @@ type sessionQueue struct {
 	active []graph.Position
 
 	waiting []sessionRow
-	// last is the latest that has waited, and size is how many the next refill takes. It is 0 once none is left.
+	// last is the last session of the previous refill, or nil.
 	last *sessionRow
+	// size is how many sessions the next refill takes. It is 0 once none is left.
 	size int
 }
 
@@ -179,7 +191,7 @@ func (q *sessionQueue) refill(ctx context.Context) error {
 			return false, nil
 		}
 		bounds[at] = bound
-		if len(bounds) < max(q.size, minNamedSessions) {
+		if len(bounds) < max(q.size, minIDBatch) {
 			return true, nil
 		}
 		defer clear(bounds)
@@ -196,9 +208,9 @@ func (q *sessionQueue) add(ctx context.Context, bounds map[graph.Position]int64)
 	isFull := len(q.waiting) == q.size
 	err := q.index.EachSession(ctx, slices.Sorted(maps.Keys(bounds)), func(at graph.Position, session *pb.Session) {
 		row := sessionRow{bounds[at], session.Id, at}
-		hasWaited := q.last != nil && row.compare(*q.last) <= 0
-		isTooLate := isFull && row.compare(q.waiting[q.size-1]) > 0
-		if !hasWaited && !isTooLate {
+		wasQueued := q.last != nil && row.compare(*q.last) <= 0
+		isBeyondQueue := isFull && row.compare(q.waiting[q.size-1]) > 0
+		if !wasQueued && !isBeyondQueue {
 			q.waiting = append(q.waiting, row)
 		}
 	})
@@ -228,7 +240,8 @@ func (q *sessionQueue) eachBound(visit func(at graph.Position, bound int64) (mor
 		d := decoder{rest: key[len(ranks.Prefix):]}
 		bound, at := d.ordered(), lastPosition(key)
 		_, isActive := slices.BinarySearch(q.active, at)
-		if d.err != nil || q.active != nil && !isActive {
+		canHaveRow := q.active == nil || isActive
+		if d.err != nil || !canHaveRow {
 			return true, d.err
 		}
 		return visit(at, bound)

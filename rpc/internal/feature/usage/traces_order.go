@@ -15,8 +15,9 @@ import (
 const (
 	// maxUnpriced bounds the memory of the traces that wait for their cost.
 	maxUnpriced = 1 << 17
-	// A scan prices scanAdvantage traces in the time of one seek. It pays from minScannedTraces matches on.
-	scanAdvantage    = 5
+	// scanAdvantage is how many traces a scan prices in the time of one seek.
+	scanAdvantage = 5
+	// minScannedTraces is the fewest matches for which a scan is worthwhile.
 	minScannedTraces = 1000
 )
 
@@ -28,11 +29,11 @@ type rankedTrace struct {
 
 // findRanked is find for an order other than time. The Time of the places that it finds is their rank.
 func (l *traceListing) findRanked() error {
-	selectsMost, err := l.selectsMostByCost()
+	prefersScan, err := l.prefersCostScan()
 	if err != nil {
 		return err
 	}
-	if selectsMost {
+	if prefersScan {
 		if err := l.scanCosts(); err != nil || len(l.found) > l.offset+l.limit {
 			return err
 		}
@@ -61,8 +62,9 @@ func (l *traceListing) findRanked() error {
 	return l.rankByCost(unpriced)
 }
 
-// selectsMostByCost reports whether the search needs only a page by cost, of so many of the tenant's traces that scanCosts pays.
-func (l *traceListing) selectsMostByCost() (bool, error) {
+// prefersCostScan reports whether scanCosts is faster than pricing each match. That needs a search for only a page by
+// cost, which matches a large share of the tenant's traces.
+func (l *traceListing) prefersCostScan() (bool, error) {
 	needsAllMatches := l.total != nil || l.neighbors != nil
 	if l.req.OrderBy != "cost" || needsAllMatches || !l.canSum() {
 		return false, nil
@@ -88,7 +90,8 @@ func (l *traceListing) scanCosts() error {
 				return err
 			}
 			trace = next
-			sum.sum, sum.priced = 0, 0
+			sum.sum = 0
+			sum.priced = 0
 		}
 		d := decoder{rest: key[len(trace):]}
 		of, isKnown := lines[string(d.rest)]
@@ -113,6 +116,7 @@ func (l *traceListing) scanCosts() error {
 	return l.offerCost(trace, &sum)
 }
 
+// offerCost ranks a trace if its cost belongs on the page, and it matches the filters.
 func (l *traceListing) offerCost(trace traceKey, sum *subtotal) error {
 	rank := costRank(sum.sum, sum.priced > 0)
 	isOnEarlierPage := l.cursor != nil && rank > l.cursor.Time
@@ -121,7 +125,8 @@ func (l *traceListing) offerCost(trace traceKey, sum *subtotal) error {
 		return nil
 	}
 	row, err := l.traceRow(trace)
-	if err != nil || row.Position == 0 || !(span{l.from.Time, l.to.Time}).contains(row.Time) {
+	isInRange := row.Position != 0 && span{l.from.Time, l.to.Time}.contains(row.Time)
+	if err != nil || !isInRange {
 		return err
 	}
 	ok, err := l.matches(&row)
@@ -129,12 +134,6 @@ func (l *traceListing) offerCost(trace traceKey, sum *subtotal) error {
 		l.addRanked(row.Place, rank)
 	}
 	return err
-}
-
-func (s *subtotal) addCost(of line, t *totals) {
-	cost, priced := of.cost(t)
-	s.sum += cost
-	s.priced += priced
 }
 
 func (l *traceListing) rankByDuration(row *traceRow) error {

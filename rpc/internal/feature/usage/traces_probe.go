@@ -20,7 +20,7 @@ const (
 	// matches thus wastes only a fraction of the scan that it falls back to.
 	minProbeBudget = 10_000
 	callsPerUnit   = 4
-	// pageBudgetShare leaves room for the reads that the budget of a page counts and that of the probes does not.
+	// The probes get at most 1/pageBudgetShare of a page's budget, because the page is charged for more kinds of reads.
 	pageBudgetShare = 4
 )
 

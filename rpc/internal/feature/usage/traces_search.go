@@ -254,7 +254,8 @@ func (s *traceSearch) scan(kind byte, prefix []byte, matches func(value []byte) 
 		if needed == 0 && s.total == nil {
 			return false, nil
 		}
-		if prefix != nil || s.Rows.Budget.Next() || len(s.found) < s.offset {
+		isWithinOffset := len(s.found) < s.offset
+		if prefix != nil || s.Rows.Budget.Next() || isWithinOffset {
 			return true, nil
 		}
 		s.isLowerBound = s.isLowerBound || s.total != nil

@@ -32,7 +32,7 @@ type Ticket struct {
 	hasDeadline bool
 	// detachedDeadline is the deadline that [Ticket.Detach] sets.
 	detachedDeadline time.Time
-	// stopEnd keeps the end of a gRPC call from ending the ticket, and reports false if it is too late.
+	// stopEnd cancels the call of End that follows the end of a gRPC call's context. It reports false if that has begun.
 	stopEnd func() bool
 	// work is nil unless the call is scheduled.
 	work *work

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// Heavy work holds at most one in heavyShare of the budget, so that requests still fit.
+	// Heavy work holds at most 1/heavyShare of the budget, so that requests still fit.
 	heavyShare = 2
 	// unchargedLimit is the limit of a nil [HeavyWork].
 	unchargedLimit = 128 << 20

@@ -18,7 +18,7 @@ const (
 )
 
 // A Shared is a reply that many streams send, and that is encoded once in each format. Its message must not be modified.
-// The chain sees it as a message of no particular type, so it must hold no node: those are filtered by their type.
+// It must hold no node, because the interceptors that filter nodes recognize a reply by its Go type, which it hides.
 type Shared struct {
 	protobuf.Message
 	encodings [formats]struct {

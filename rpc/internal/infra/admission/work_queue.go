@@ -208,7 +208,8 @@ func (q *workQueue) dispatchLocked() {
 		t := next.waiting[0]
 		// Half of the cost rounds to the nearest number of turns. A second tenant never waits for the first.
 		mayStart := float64(q.running+t.cost/2) <= q.limitLocked() || isMonopolized && next.running == 0
-		if !mayStart || q.isStrict && q.running+t.cost > q.capacity {
+		exceedsCapacity := q.isStrict && q.running+t.cost > q.capacity
+		if !mayStart || exceedsCapacity {
 			return
 		}
 		t.dequeueLocked()

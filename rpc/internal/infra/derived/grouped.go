@@ -78,7 +78,7 @@ func (g Grouped) Scan(tx *Tx, r Range, fn func(key, value []byte) (more bool, er
 // ScanAll visits the rows of all groups, in the order of their keys. Key and value are valid during the call.
 func (g Grouped) ScanAll(tx *Tx, fn func(key, value []byte) error) error {
 	var rows group
-	var whole []byte
+	var rowKey []byte
 	return tx.Scan(Range{Kind: g.Kind}, func(key, value []byte) (_ bool, err error) {
 		if len(key) > g.PrefixBytes { // a row of a split group
 			return true, fn(key, value)
@@ -91,8 +91,8 @@ func (g Grouped) ScanAll(tx *Tx, fn func(key, value []byte) error) error {
 			return false, err
 		}
 		for _, row := range rows {
-			whole = append(append(whole[:0], key...), row.Key...)
-			if err := fn(whole, row.Value); err != nil {
+			rowKey = append(append(rowKey[:0], key...), row.Key...)
+			if err := fn(rowKey, row.Value); err != nil {
 				return false, err
 			}
 		}

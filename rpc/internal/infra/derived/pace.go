@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// For readerMemory after a reader has waited, more are expected.
-const readerMemory = 2 * time.Second
+// readersExpectedFor is how long after a reader has waited the indexer expects more.
+const readersExpectedFor = 2 * time.Second
 
 // A stepper takes the steps of Run.
 type stepper struct {
@@ -17,9 +17,10 @@ type stepper struct {
 	isBehind bool
 	// lastReader is when a step last began while a reader waited.
 	lastReader time.Time
-	// lastComplete is when a step last included the deferrable consumers, and hasDeferred whether the last one left them out.
+	// lastComplete is when a step last included the deferrable consumers.
 	lastComplete time.Time
-	hasDeferred  bool
+	// hasDeferred is true if the last step left them out.
+	hasDeferred bool
 }
 
 func (s *stepper) step(x *Indexer) (more bool, err error) {
@@ -35,10 +36,10 @@ func (s *stepper) step(x *Indexer) (more bool, err error) {
 	return s.isBehind, err
 }
 
-// mayDefer reports whether the next step may leave out the deferrable consumers. They keep the pace that they have without
-// readers, but their step does not begin while a reader waits, unless it is overdue. Under a backlog, every step has them.
+// mayDefer reports whether the next step may leave out the deferrable consumers. They get a step after each delay, as they
+// do without readers. While a reader waits, that step is put off for one more delay. Under a backlog, every step has them.
 func (s *stepper) mayDefer(isAwaited bool) bool {
-	if time.Since(s.lastReader) >= readerMemory || s.isBehind {
+	if time.Since(s.lastReader) >= readersExpectedFor || s.isBehind {
 		return false
 	}
 	if isAwaited {

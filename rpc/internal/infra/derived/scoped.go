@@ -15,7 +15,7 @@ import (
 // ErrMustWait says that [Indexer.ReadScoped] cannot serve a reader, which then calls [Indexer.Read].
 var ErrMustWait = errors.New("the reader must wait for the index")
 
-// A Scope returns the test of a reader for the changes that some stored rows lack.
+// A Scope returns the test by which a reader selects among the changes that the stored rows lack.
 type Scope func(rows *Tx) (ChangeTest, error)
 
 // A ChangeTest reports whether a reader needs a change, which is valid only during the call. It bounds the work of the
@@ -23,7 +23,8 @@ type Scope func(rows *Tx) (ChangeTest, error)
 type ChangeTest func(Change) (bool, error)
 
 // ReadScoped is Read without the wait. Its Reader has the newest nodes. The rows of the consumers with ApplyInReader
-// reflect the nodes that the scope needs, and may lack up to a step of other changes. It must not call ExcludeHidden.
+// reflect the nodes that the scope needs, and may lack up to a step of other changes.
+// The caller must not call ExcludeHidden.
 func (x *Indexer) ReadScoped(t graph.Tenant, scope Scope) (*Reader, error) {
 	generation := x.generation()
 	sn := x.store.Snapshot()
@@ -78,15 +79,14 @@ func (x *Indexer) scopedRows(sn *store.Snapshot, t graph.Tenant, scope Scope) (*
 
 // commonCursor returns the cursor of the consumers. ok is false unless all have rows and the same cursor.
 func commonCursor(consumers []Consumer, sets []store.DerivedSet) (cursor graph.Position, ok bool) {
-	for _, c := range consumers {
+	for i, c := range consumers {
 		set := c.find(sets)
-		if set == nil || ok && set.Cursor != cursor {
+		if set == nil || i > 0 && set.Cursor != cursor {
 			return 0, false
 		}
 		cursor = set.Cursor
-		ok = true
 	}
-	return cursor, ok
+	return cursor, len(consumers) > 0
 }
 
 // neededUpdates returns the changes in the journal that a reader needs, up to a cursor.

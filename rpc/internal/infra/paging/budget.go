@@ -14,8 +14,8 @@ const (
 	nodeCost      = 50
 	nearNodeCost  = 5
 	nearPositions = 4
-	// minCandidates bounds what one candidate is charged. Its reads often serve the next ones too, as the scores of its day do,
-	// and every page would repeat them.
+	// A budget pays for at least minCandidates, because none is charged more than its share. An expensive read, such as that
+	// of a day's scores, often serves the next candidates too, and every page would repeat it.
 	minCandidates = 100
 )
 
@@ -85,7 +85,8 @@ func (b *Budget) ChargeNode(position uint64) {
 	if b == nil {
 		return
 	}
-	if max(position, b.lastNode)-min(position, b.lastNode) <= nearPositions {
+	distance := max(position, b.lastNode) - min(position, b.lastNode)
+	if distance <= nearPositions {
 		b.charge(nearNodeCost)
 	} else {
 		b.charge(nodeCost)

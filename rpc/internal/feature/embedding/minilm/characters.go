@@ -3,7 +3,7 @@ package minilm
 // This file normalizes a text with the table that SentencePiece stores in a model. The table is close to NFKC, and turns
 // "ｶﾞ" into "ガ". But NFKC gives other tokens: it reorders the Arabic shadda and a vowel mark, and replaces "～".
 //
-// Hugging Face's tokenizers reads the same table, but combines no characters of six bytes or more, such as those two.
+// The library tokenizers of Hugging Face reads the same table, but replaces no sequence of six bytes or more, such as "ｶﾞ".
 
 import (
 	"encoding/binary"
@@ -25,8 +25,14 @@ func (u unit) hasValue() bool       { return u&(1<<8) != 0 }
 func (u unit) value() int           { return int(u &^ (1 << 31)) }
 func (u unit) hasLabel(b byte) bool { return u&(1<<31|0xff) == unit(b) }
 
-// children returns the index from which a XOR with a label leads to a child of the unit at an index.
-func (u unit) children(index uint32) uint32 { return index ^ uint32(u>>10<<(u&(1<<9)>>6)) }
+// children returns the base of the unit at an index. The child with a label is at base XOR label.
+func (u unit) children(index uint32) uint32 {
+	offset := uint32(u >> 10)
+	if u&(1<<9) != 0 { // a large offset is stored without its lowest byte
+		offset <<= 8
+	}
+	return index ^ offset
+}
 
 // newCharacterMap reads the size of the trie in bytes, the trie, and the replacements.
 func newCharacterMap(data []byte) characterMap {
@@ -41,7 +47,8 @@ func newCharacterMap(data []byte) characterMap {
 // normalize replaces the longest match at each position. The result is valid UTF-8.
 func (c characterMap) normalize(text string) string {
 	var b strings.Builder
-	for text = strings.ToValidUTF8(text, " "); text != ""; {
+	text = strings.ToValidUTF8(text, " ")
+	for text != "" {
 		replacement, size := c.match(text)
 		b.WriteString(replacement)
 		text = text[size:]

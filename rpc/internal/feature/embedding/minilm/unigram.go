@@ -29,8 +29,10 @@ const (
 // A unigram is a trie of pieces in breadth-first order, which takes less memory than a map. The children of node n are
 // the nodes from first[n] up to first[n+1].
 type unigram struct {
-	first, ids []int32
-	labels     []byte
+	first []int32
+	// labels has the byte that leads to each node, and ids the piece that ends there, or noPiece.
+	labels []byte
+	ids    []int32
 	// scores is indexed by id.
 	scores       []float32
 	unknownScore float64
@@ -72,7 +74,7 @@ func readUnigram(r io.Reader) (tokenizer, error) {
 
 func (u *unigram) buildTrie(pieces []piece) {
 	slices.SortFunc(pieces, func(a, b piece) int { return cmp.Compare(a.text, b.text) })
-	u.labels = []byte{0} // that of the root
+	u.labels = []byte{0} // no byte leads to the root
 	// A level has, for each node of one depth, the pieces that begin with the node's path.
 	level := [][]piece{pieces}
 	for depth := 0; len(level) > 0; depth++ {
@@ -116,21 +118,22 @@ func (u *unigram) tokens(text string, limit int) []int {
 	return append(ids[:min(len(ids), limit-1)], endID)
 }
 
-// A step is the last piece of the best way to spell a word up to some byte.
-type step struct {
-	score    float64
+// A spelling is the best way to spell a word up to some byte.
+type spelling struct {
+	score float64
+	// The last piece begins at the byte from, and has this id.
 	from, id int32
 }
 
 // pieces spells a word with the Viterbi algorithm. A run of characters without a piece becomes one unknownID.
 func (u *unigram) pieces(word string) (ids []int) {
-	best := make([]step, len(word)+1)
+	best := make([]spelling, len(word)+1)
 	for i := range len(word) {
 		best[i+1].score = math.Inf(-1)
 	}
 	extend := func(from, to int, id int32, score float64) {
 		if sum := best[from].score + score; sum > best[to].score {
-			best[to] = step{sum, int32(from), id}
+			best[to] = spelling{sum, int32(from), id}
 		}
 	}
 	for from, r := range word {

@@ -11,7 +11,7 @@ import (
 )
 
 // Load reads the model from a directory. Its errors are those of [Spec.Check]. The file of the weights stays open until the
-// model is garbage.
+// model is garbage collected.
 func (s *Spec) Load(dir string) (*Model, error) {
 	dir = s.locate(dir)
 	vocabulary, err := s.vocabulary.open(dir)
@@ -23,12 +23,12 @@ func (s *Spec) Load(dir string) (*Model, error) {
 	if err != nil {
 		return nil, err
 	}
-	tokenizer, err := s.readTokenizer(vocabulary)
+	tokenizer, tokenizerErr := s.readTokenizer(vocabulary)
 	t := readTensors(weights, s.weights.size)
 	m := &Model{
 		spec:      s,
 		tokenizer: tokenizer,
-		words:     wordTable{weights, s.weights.size, t.start + t.header["embeddings.word_embeddings.weight"].Offsets[0]},
+		words:     wordTable{file: weights, fileSize: s.weights.size, start: t.offsetOf("embeddings.word_embeddings.weight")},
 		positions: t.floats("embeddings.position_embeddings.weight"),
 		segments:  t.floats("embeddings.token_type_embeddings.weight"),
 		first:     t.layerNorm("embeddings"),
@@ -47,7 +47,7 @@ func (s *Spec) Load(dir string) (*Model, error) {
 			afterOutput:    t.layerNorm(name + "output"),
 		}
 	}
-	if err := errors.Join(err, t.err); err != nil {
+	if err := errors.Join(tokenizerErr, t.err); err != nil {
 		_ = weights.Close() // it was only read
 		return nil, &Error{Summary: "its files cannot be read", Cause: err}
 	}
@@ -63,7 +63,7 @@ type wordTable struct {
 
 var errReplaced = errors.New("the local model's file was overwritten while in use: restart the node")
 
-// read sets the first rows to those of some tokens.
+// read copies the embedding of each token into the next of rows.
 func (w wordTable) read(rows []float32, tokens []int) error {
 	var row [4 * width]byte
 	for i, token := range tokens {
@@ -117,9 +117,12 @@ func readTensors(file io.ReaderAt, size int64) *tensors {
 	return t
 }
 
+// offsetOf returns where a tensor begins in the file.
+func (t *tensors) offsetOf(name string) int64 { return t.start + t.header[name].Offsets[0] }
+
 // read fills values from a tensor.
 func (t *tensors) read(values []float32, name string) {
-	offset := t.start + t.header[name].Offsets[0]
+	offset := t.offsetOf(name)
 	for len(values) > 0 && t.err == nil {
 		count := min(len(values), len(t.buffer)/4)
 		_, t.err = t.file.ReadAt(t.buffer[:4*count], offset)

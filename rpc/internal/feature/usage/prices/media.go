@@ -1,8 +1,8 @@
 package prices
 
 // A token of audio can cost sixteen times one of text, so it must never get the price of text. This file prices audio and
-// images, and decides when a call is unpriced instead: a Gemini call with audio, say, whose own price names no audio and
-// whose list price is off.
+// images, and decides when a call is unpriced instead. For example, a call with audio is unpriced if the tenant's price
+// has none for audio, and the list prices are switched off.
 
 import (
 	"cmp"
@@ -53,12 +53,12 @@ func MediaOf(counts [NumUnits]int64, stated *pb.MediaUsage) Media {
 	if stated.HasAudio && counts[AudioInput]+counts[CachedAudioInput]+counts[Milliseconds] == 0 {
 		used = append(used, uncountedAudio...)
 	}
-	imageKind := stated.ImageKind
 	for unit, n := range counts {
 		if n > 0 {
 			used = append(used, '0'+byte(unit))
 		}
 	}
+	imageKind := stated.ImageKind
 	if counts[Images] == 0 || len(imageKind) > maxImageKindBytes {
 		imageKind = ""
 	}
@@ -79,7 +79,8 @@ func (r *Rate) Lacks(m Media) string {
 	used, kind, _ := strings.Cut(string(m), ":")
 	used, isUncounted := strings.CutPrefix(used, uncountedAudio)
 	audioCostsOtherwise := r.media.AudioInput != nil && *r.media.AudioInput != r.GetInput()
-	if r.needsMedia && (m == "" || isUncounted && used == "") || isUncounted && audioCostsOtherwise {
+	countsNothing := m == "" || isUncounted && used == ""
+	if r.needsMedia && countsNothing || isUncounted && audioCostsOtherwise {
 		return Breakdown
 	}
 	for _, digit := range []byte(used) {
@@ -90,7 +91,8 @@ func (r *Rate) Lacks(m Media) string {
 	return ""
 }
 
-// isMediaModel reports whether a model's calls are likely to have more than text: its prices are not only for input.
+// isMediaModel reports whether a model's calls are likely to have more than text: it has a media price that is not for
+// input tokens.
 func isMediaModel(m *pb.MediaPrices) bool {
 	return cmp.Or(m.AudioOutput, m.ImageOutput, m.PerMinute, m.Characters, m.PerImage) != nil || len(m.PerImageKind) > 0
 }
@@ -102,9 +104,15 @@ func (r *Rate) unitPrice(unit int, imageKind string) *float64 {
 		return &price
 	}
 	return [NumUnits]*float64{
-		AudioInput: m.AudioInput, CachedAudioInput: cmp.Or(m.CachedAudioInput, m.AudioInput), AudioOutput: m.AudioOutput,
-		ImageInput: cmp.Or(m.ImageInput, r.Input), CachedImageInput: cmp.Or(m.CachedImageInput, m.ImageInput, r.CachedInput, r.Input),
-		ImageOutput: m.ImageOutput, Milliseconds: m.PerMinute, Characters: m.Characters, Images: m.PerImage,
+		AudioInput:       m.AudioInput,
+		CachedAudioInput: cmp.Or(m.CachedAudioInput, m.AudioInput),
+		AudioOutput:      m.AudioOutput,
+		ImageInput:       cmp.Or(m.ImageInput, r.Input),
+		CachedImageInput: cmp.Or(m.CachedImageInput, m.ImageInput, r.CachedInput, r.Input),
+		ImageOutput:      m.ImageOutput,
+		Milliseconds:     m.PerMinute,
+		Characters:       m.Characters,
+		Images:           m.PerImage,
 	}[unit]
 }
 
@@ -134,7 +142,7 @@ func (r *Resolver) withListedMedia(own *Rate, rates []*Rate, c Call) *Rate {
 		both := *own
 		both.media = mergedMedia(rates[i].media, own.media)
 		both.FirstDay = max(own.FirstDay, rates[i].FirstDay)
-		both.Rank = own.Rank + len(rates)*i
+		both.Rank = own.Rank + len(rates)*i // differs for each pair of rates
 		r.completed[key] = &both
 	}
 	return r.completed[key]

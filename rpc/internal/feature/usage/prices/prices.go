@@ -118,7 +118,8 @@ type Counts struct {
 // price, those that succeeded. The calls must have the same [Media], for which [Rate.Lacks] is empty.
 func (r *Rate) Cost(c Counts) (sum float64, priced int64) {
 	priced = c.WithTokens
-	if c.Media[Milliseconds]+c.Media[Characters]+c.Media[Images] > 0 {
+	isBilledWithoutTokens := c.Media[Milliseconds]+c.Media[Characters]+c.Media[Images] > 0
+	if isBilledWithoutTokens {
 		priced = c.All
 	} else if r.GetPerCall() > 0 && r.GetInput() == 0 && r.GetOutput() == 0 {
 		priced = c.Succeeded
