@@ -65,7 +65,8 @@ func (q *promptQueue) addLocked(t graph.Tenant, more waitingPrompts) {
 	w.positions = append(w.positions, more.positions...)
 	slices.Sort(w.positions)
 	w.positions = slices.Compact(w.positions)
-	if w.scan == nil { // a scan that was queued while the job had another starts over, and so covers it
+	startsOver := more.scan != nil && more.scan.From == nil // and so covers the rest of any other scan
+	if w.scan == nil || startsOver {
 		w.scan = more.scan
 	}
 	if excess := len(w.positions) - maxQueuedPrompts; excess > 0 {

@@ -259,3 +259,18 @@ func TestAFullQueueKeepsTheNewestPromptsAndScansForTheOthers(t *testing.T) {
 		t.Error("a half empty queue does not scan")
 	}
 }
+
+func TestAScanThatStartsOverReplacesTheRestOfAnother(t *testing.T) {
+	rest := scanOfSessions()
+	rest.From = &graph.Place{Position: 7}
+	for _, scans := range [][]*graph.Walk{{rest, scanOfSessions()}, {scanOfSessions(), rest}} {
+		var q promptQueue
+		q.reset(map[graph.Tenant]waitingPrompts{})
+		for _, scan := range scans {
+			q.add(graph.DefaultTenant, waitingPrompts{scan: scan})
+		}
+		if from := q.take(graph.DefaultTenant, 1).scan.From; from != nil {
+			t.Errorf("the scan continues from %v", from)
+		}
+	}
+}

@@ -9,26 +9,41 @@ import (
 	"slices"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/memory"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/search"
 )
 
-// findQuarantined returns the quarantined memories among the newest of the session's user.
+// findQuarantined returns the quarantined memories of the session's user.
 func (a *attempt) findQuarantined(ctx context.Context) (quarantined []*pb.Memory, _ error) {
-	if a.session.userName() == "" {
-		return nil, nil
-	}
-	page, err := a.Memories.List(ctx, a.listOfUser())
-	if err != nil {
+	var hasQuarantines bool
+	err := a.t.View(func(st *txn.Snapshot) error {
+		count, err := st.Graph.CountNodes(0, stored.QuarantineType)
+		hasQuarantines = count > 0
+		return err
+	})
+	if err != nil || !hasQuarantines || a.session.userName() == "" {
 		return nil, err
 	}
-	err = a.t.View(func(st *txn.Snapshot) error {
-		withheld := a.Memories.Quarantined(st)
-		quarantined = slices.DeleteFunc(page.Memories, func(m *pb.Memory) bool { return withheld.Allows(m.Id) })
-		return withheld.Err()
-	})
-	return quarantined, err
+	req := a.listOfUser()
+	for more := true; more; more = req.PageToken != "" {
+		page, err := a.Memories.List(ctx, req)
+		if err != nil {
+			return nil, err
+		}
+		err = a.t.View(func(st *txn.Snapshot) error {
+			withheld := a.Memories.Quarantined(st)
+			isAllowed := func(m *pb.Memory) bool { return withheld.Allows(m.Id) }
+			quarantined = append(quarantined, slices.DeleteFunc(page.Memories, isAllowed)...)
+			return withheld.Err()
+		})
+		if err != nil {
+			return nil, err
+		}
+		req.PageToken = page.NextPageToken
+	}
+	return quarantined, nil
 }
 
 // withQuarantined adds a withdrawal for each quarantined memory that one of some accepted requests mentions.

@@ -169,6 +169,20 @@ func TestAQuarantinedMemoryIsReportedAsLeft(t *testing.T) {
 	h.want(1)
 }
 
+func TestARequestReachesAQuarantinedMemoryBeyondTheFirstList(t *testing.T) {
+	h := startWithForget(t)
+	h.memories.Quarantines = &quarantine.Service{Graph: h.Graph}
+	withheld := h.putExtracted("ada", "Has a slate roof", 1)[0]
+	txntest.Must(h.memories.Quarantines.Create(t.Context(), &pb.CreateQuarantineRequest{NodeId: withheld.Id, Reason: "planted"}))(t)
+	h.putExtracted("ada", "Owns car", maxListed)
+	h.putExtracted("ada", "Sells slate", 1)
+	h.model.Script(forgetsEvery("slate"))
+	h.chat("chat", nil, forgetAll)
+	if reply := h.extract(); !hasWarning(reply, "quarantined memory "+withheld.Id) {
+		t.Errorf("got the warnings %q", reply.Warnings)
+	}
+}
+
 func TestAPageKeepsALaterFactOfTheSameHistory(t *testing.T) {
 	h := startWithForget(t)
 	h.putExtracted("ada", "Owns boat", 100)
