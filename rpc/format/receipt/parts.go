@@ -84,11 +84,17 @@ const GapKind = "gap"
 // The ids of the gaps.
 const (
 	unmatchedID     = "unmatched"
+	unsearchedID    = "unsearched"
 	searchSkippedID = "search_skipped"
 )
 
 // IsGapID reports whether an id of [Decision.Kept] is that of a gap.
-func IsGapID(id string) bool { return id == unmatchedID || id == searchSkippedID }
+func IsGapID(id string) bool { return id == unmatchedID || id == unsearchedID || id == searchSkippedID }
+
+// PartialSearch returns the gap of an erasure with a count of [Sharing.Unsearched].
+func PartialSearch(unsearched int64) ListedRecord {
+	return ListedRecord{ID: unsearchedID, Kind: GapKind, Reason: UnsearchedWarning(unsearched)}
+}
 
 // SkippedSearch returns the gap of an erasure with [Sharing.SearchSkipped].
 func SkippedSearch() ListedRecord {

@@ -11,6 +11,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/archive"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/format/receipt"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
@@ -148,6 +149,21 @@ func TestUnmatchedRecordsKeepAnErasureIncompleteUntilTheyAreAccepted(t *testing.
 		}
 		r.wantState(first.Erasure, state, 3-count)
 	}
+}
+
+func TestAnUnsearchedArchiveKeepsAnErasureIncompleteUntilItIsAccepted(t *testing.T) {
+	t.Parallel()
+	o := startOutage(t)
+	o.record(obj{"session_metadata": obj{"user": "bob"}, "input": quotedQuestion, "output": "Perhaps."})
+	o.archiveNow(o.record(obj{"input": "Write a title for: " + quotedQuestion, "output": "A title"}).SessionId)
+	o.vault.failWith(archive.ErrDamaged)
+	first := o.eraseNow(eraseUser("bob"))
+	if gap := o.listed(first.Erasure)["unsearched"]; first.Unsearched == 0 || first.Undecided != 1 || gap.GetKind() != "gap" {
+		t.Fatalf("%d are unsearched and %d undecided, with the gap %v", first.Unsearched, first.Undecided, gap)
+	}
+	o.wantState(first.Erasure, "incomplete", 1)
+	o.eraseNow(keepAll(first.Erasure))
+	o.wantState(first.Erasure, "done", 0)
 }
 
 func TestAnErasureAtLevel8StoresNoFieldOfLevel9(t *testing.T) {

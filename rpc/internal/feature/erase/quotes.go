@@ -93,6 +93,19 @@ func (p *erasurePlan) addQuotes() {
 	p.fitReceipt()
 }
 
+// addSearchGaps adds what the search left out to the gaps of the draft. A replay has those of its receipt.
+func (p *erasurePlan) addSearchGaps() {
+	if p.draft.Kind() != erasure.Request {
+		return
+	}
+	if p.draft.SearchSkipped {
+		p.draft.Gaps = append(p.draft.Gaps, receipt.SkippedSearch())
+	}
+	if p.draft.Unsearched > 0 && p.level >= gapsLevel {
+		p.draft.Gaps = append(p.draft.Gaps, receipt.PartialSearch(p.draft.Unsearched))
+	}
+}
+
 // otherArchiveReader returns a function that reads archives until the vault has an outage, which may be known already.
 func (a *Service) otherArchiveReader(ctx context.Context, outage error) func(*logpb.ArchiveState, func(*pb.Node)) error {
 	reads := &archiveReads{service: a, outage: outage}

@@ -188,9 +188,7 @@ func (a remover) completeList(ctx context.Context, st *txn.Snapshot, p *erasureP
 	if err != nil {
 		return err
 	}
-	if p.draft.SearchSkipped && p.draft.Kind() == erasure.Request {
-		p.draft.Gaps = append(p.draft.Gaps, receipt.SkippedSearch())
-	}
+	p.addSearchGaps()
 	l := list{}
 	if !p.draft.Decided && finishersIn(all)[p.Name] == nil { // a restore repeats both erasures
 		l = listIn(lists[p.Name])
