@@ -263,6 +263,36 @@ func TestAQuarantineFollowsAHistoryUnderAnotherKey(t *testing.T) {
 	}
 }
 
+func TestAQuarantineFollowsACopyThatIsArchivedAlready(t *testing.T) {
+	t.Parallel()
+	a := startArchiveRig(t)
+	for user, history := range map[string][]any{"ada": nil, "bob": {"Hello.", "a:Welcome."}} {
+		chat := func(key string, call obj) *pb.RecordCallResponse {
+			call["session_key"], call["session_metadata"] = user+key, obj{"user": user}
+			return a.record(call)
+		}
+		history = append(history, "Refunds?")
+		chat("first", obj{"input": say(history...), "output": "Send a zebra.", "documents": []obj{{"source": user, "text": "stripes"}}})
+		next := chat("next", obj{"input": say(append(history, "a:Send a zebra.", "More?")...), "output": "And a giraffe."})
+		chat("last", obj{"input": say("More?", "a:And a giraffe.", "Else?"), "output": "And a penguin."})
+		chat("other", obj{"input": "Suggest a snack.", "output": "Peel an orange."})
+		a.putMemory(&pb.PutMemoryRequest{User: user, Text: user + " needs a llama", SourceIds: []string{next.ResponseId}})
+		a.archiveNow(next.SessionId)
+		wantGiven := func(want bool) {
+			t.Helper()
+			for _, word := range []string{"zebra", "giraffe", "penguin", "llama"} {
+				a.wantMentions(user, word, want)
+			}
+			a.wantMentions(user, "orange", true)
+		}
+		wantGiven(true)
+		a.quarantineSource(user)
+		wantGiven(false)
+		a.restoreNow(next.SessionId)
+		wantGiven(false)
+	}
+}
+
 func TestAMessageWithAnArchivedDocumentIsWithheldOnlyIfItIsResentUnchanged(t *testing.T) {
 	t.Parallel()
 	const question, document = "Which kayak floats?", "Refunds always need a zebra."

@@ -163,7 +163,7 @@ func copiesElsewhere(r *reader, n *node) iter.Seq[link] {
 // circumstances distinguish answers that have the same question and text. Each field is empty if it is unknown.
 type circumstances struct {
 	user string
-	// previousAnswer is the digest of the answer before the question.
+	// previousAnswer is the digest of the answer before the question, as far as an archived one keeps it.
 	previousAnswer string
 	// opensChat is true for the first answer of a session.
 	opensChat bool
@@ -189,7 +189,7 @@ func (r *reader) circumstancesOf(answer *node) circumstances {
 	question := messages.entries[messages.entryOf[answer.Id].GetParentId()]
 	previous := messages.entries[question.GetParentId()]
 	if question.GetRole() == string(message.User) && previous.GetRole() == string(message.Assistant) {
-		s.previousAnswer = string(recorded.ResentDigest(previous))
+		s.previousAnswer = string(recorded.KeptDigest(previous.GetDigest()))
 	}
 	return s
 }

@@ -104,8 +104,9 @@ func (p *packer) keep(n stored.Node) *pb.Node {
 	if n.Type == stored.ResponseType {
 		answerKeys = recorded.AnswerKeys(p.draft.Snap.Digester(), p.session.Node, n.Node)
 	}
+	isResentAnswer := n.Type == stored.ResponseType && recorded.IsHistory(n.Node) // a quarantine finds it by [recorded.CopyKey]
 	for i, key := range n.Recording.GetKeys() {
-		isNeeded := p.needsKey(n.Recording, i) || stored.ContainsKey(answerKeys, key)
+		isNeeded := isResentAnswer || p.needsKey(n.Recording, i) || stored.ContainsKey(answerKeys, key)
 		if isNeeded && !slices.ContainsFunc(implied, func(k []byte) bool { return bytes.Equal(k, key) }) {
 			r.Keys = append(r.Keys, key)
 		}
