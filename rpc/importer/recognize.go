@@ -233,7 +233,7 @@ func (r *reader) part(row formatRow, it *input.Item) error {
 			r.problem(it.Where, "the conversation is larger than %d bytes", r.limit)
 			return nil
 		}
-		r.out.Note(it.Where, "%d bytes or %d rows precede this one; a conversation that continues past it is read in two parts", r.limit, maxParts)
+		r.out.Note(it.Where, "%d bytes or %d rows precede this one; a conversation that continues past it may become two sessions", r.limit, maxParts)
 		if err := r.flush(); err != nil {
 			return err
 		}
