@@ -187,8 +187,9 @@ func readMemory(s *records.Builder, it *input.Item, prefix extract.Template) (*p
 	}
 	rest := f.Without(key, "namespace", "key", "id", "metadata", "expires_at", "ttl_seconds", "pinned", "version", "score",
 		"embedding", "vector", "said_at")
-	own := f.EmbeddedObject("metadata")
 	s.Credentials.MaskData(rest)
+	s.Credentials.MaskMetadata(f)
+	own := f.EmbeddedObject("metadata")
 	s.Credentials.AddStored(rest, message.InContent)
 	s.Credentials.AddStored(own, message.InContent)
 	pairs := slices.Concat(records.Flatten(rest), records.Flatten(own))

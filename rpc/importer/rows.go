@@ -26,14 +26,21 @@ import (
 // MaskedCredential is the text that replaces a credential.
 const MaskedCredential = message.MaskedCredential
 
+// MaskedMetadata returns a JSON object as [ReadRows] masks it under "metadata".
+func MaskedMetadata(object string) string {
+	row := jsonvalue.Fields{"metadata": json.RawMessage(object)}
+	new(records.Credentials).MaskMetadata(row)
+	return string(row["metadata"])
+}
+
 // A Row is one record of a table.
 type Row struct {
 	// Where is its position in the file, such as "line 3".
 	Where string
 	// JSON is the row as an object. That of a JSON file keeps its bytes.
 	JSON json.RawMessage
-	// Values has each value under its column. Empty cells of CSV are left out. A column whose name can only be that of a
-	// credential is masked here, but not in JSON.
+	// Values has each value under its column. Empty cells of CSV are left out. A column, or a member of "metadata",
+	// whose name can only be that of a credential is masked here, but not in JSON.
 	Values map[string]json.RawMessage
 	// Header has the named columns of CSV or a sheet, sorted and spelled as in Values. The rows of a table share it.
 	Header []string
@@ -86,6 +93,7 @@ func ReadRows(ctx context.Context, s Source, o RowOptions, visit func(Row) error
 	var credentials records.Credentials
 	check := func(row Row) error {
 		credentials.MaskData(row.Values)
+		credentials.MaskMetadata(row.Values)
 		credentials.AddStored(row.Values, message.InContent)
 		return visit(row)
 	}

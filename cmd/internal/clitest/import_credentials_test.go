@@ -18,7 +18,9 @@ func TestImportMasksTheCredentialsThatItTurnsIntoMetadata(t *testing.T) {
 		{"memory,api_key,token\nLikes tea,secret-1,kept\n", "--strict", `"api_key"`, `"token"`},
 		{"memory,api_key,favorite_cookie,prior_authorization\nLikes tea,secret-1,kept,granted\n", "--strict", `"api_key"`,
 			`"favorite_cookie", "prior_authorization"`},
-		{`{"memory":"Likes tea","authorization":"secret-1","metadata":{"password":"kept"}}`, "--strict", `"authorization"`, `"password"`},
+		{`{"memory":"Likes tea","authorization":"secret-1","metadata":{"password":"secret-2","token":"kept"}}`, "--strict",
+			`"authorization", "password"`, `"token"`},
+		{`{"memory":"Likes tea","metadata":"{\"shop\":{\"api_key\":\"secret-1\",\"name\":\"kept\"}}"}`, "--strict", `"api_key"`, ""},
 	} {
 		s := startDev(t, on(t.TempDir(), "--in-memory")...)
 		remarks := importText(t, s.api, c.file, c.flag)
@@ -72,6 +74,20 @@ func TestDatasetImportMasksCredentialColumnsLikeThoseOfMessages(t *testing.T) {
 		if strings.Contains(items, "secret-") || strings.Contains(items, "987654321") {
 			t.Errorf("%s: got the items %s", dataset, items)
 		}
+	}
+}
+
+func TestDatasetImportMasksCredentialsInMetadata(t *testing.T) {
+	s := startDev(t, on(t.TempDir(), "--in-memory")...)
+	for dataset, file := range map[string]string{
+		"sheet":  "input,metadata\n" + `Q,"{""api_key"":""secret-1"",""topic"":""kept""}"`,
+		"lines":  `{"input":"Q","metadata":{"api_key":"secret-1","topic":"kept"}}`,
+		"nested": `{"input":"Q","metadata":{"shop":{"api_key":"secret-1"},"topic":"kept"}}`,
+	} {
+		r := execute(t, file, "dataset", "import", dataset, "-", "--address", s.api)
+		wantAll(t, r.err, `masked or left out in "api_key";`)
+		items := mustAt(t, s.api, "dataset", "export", dataset)
+		wantAll(t, items, `"api_key":"[credential]"`, `"topic":"kept"`)
 	}
 }
 

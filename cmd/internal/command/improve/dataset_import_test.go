@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/cmd/internal/cli"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
 
@@ -22,6 +23,26 @@ func TestARowThatOverwritesAnotherGetsAWarning(t *testing.T) {
 		file := ItemFile{Source: importer.Source{Name: "cases.csv", Open: open}, MaxBytes: 1000, MaxRows: 10}
 		if _, err := readItems(t.Context(), c, "d", file); err != nil || stderr.String() != want {
 			t.Errorf("%q: got %q (%v), want %q", rows, stderr.String(), err, want)
+		}
+	}
+}
+
+func TestAMaskDoesNotOverwriteStoredMetadata(t *testing.T) {
+	stored := &pb.DatasetItem{Json: &pb.DatasetItemJson{Input: `"Q"`, Metadata: `{"topic":"login","password":"stored"}`}}
+	for content, wantChange := range map[string]bool{
+		`{"id":"a","input":"Q","metadata":{"topic":"login","password":"stored"}}`: false,
+		`{"id":"a","input":"Q","topic":"login","password":"stored"}`:              false,
+		`{"id":"a","input":"Q","metadata":{"topic":"other","password":"stored"}}`: true,
+	} {
+		open := func() (io.ReadCloser, error) { return io.NopCloser(strings.NewReader(content)), nil }
+		file := ItemFile{Source: importer.Source{Name: "cases", Open: open}, MaxBytes: 1000, MaxRows: 10}
+		rows, err := readItems(t.Context(), cli.InProcess(nil, io.Discard, io.Discard), "d", file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		m := &merge{stored: map[string]*itemState{"a": stateOf(stored)}}
+		if changes := m.reduce(rows[0]); changes != wantChange {
+			t.Errorf("%s: changes the item: got %t, want %t", content, changes, wantChange)
 		}
 	}
 }

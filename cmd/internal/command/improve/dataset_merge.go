@@ -18,6 +18,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/plural"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/client"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
 )
 
 type digest = [sha256.Size]byte
@@ -74,7 +75,7 @@ func stateOf(item *pb.DatasetItem) *itemState {
 	return &itemState{
 		testCase:  testCase{valueDigest(item.Json.GetInput()), membersDigest(item.Json.GetVariables())},
 		expected:  valueDigest(item.Json.GetExpectedOutput()),
-		metadata:  membersDigest(item.Json.GetMetadata()),
+		metadata:  membersDigest(importer.MaskedMetadata(item.Json.GetMetadata())), // a row's mask is no edit
 		question:  wordsDigest(questionCell(item)),
 		sources:   [3]string{item.SourceResponseId, item.SourceTraceId, item.SourceSpanId},
 		archived:  item.GetArchived(),

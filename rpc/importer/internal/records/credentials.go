@@ -1,6 +1,7 @@
 package records
 
 import (
+	"bytes"
 	"encoding/json"
 	"slices"
 	"strconv"
@@ -58,6 +59,31 @@ func (c *Credentials) MaskData(f jsonvalue.Fields) {
 			c.MaskSetting(f, name)
 		}
 	}
+}
+
+// MaskMetadata is MaskData for the object under "metadata" in f, and for the objects in that.
+func (c *Credentials) MaskMetadata(f jsonvalue.Fields) { c.maskObject(f, "metadata", maxDepth) }
+
+// maskObject masks some levels of a member that is an object, or a text that holds one. An object without a credential
+// keeps its bytes.
+func (c *Credentials) maskObject(f jsonvalue.Fields, name string, levels int) {
+	members := f.EmbeddedObject(name)
+	if len(members) == 0 || levels == 0 {
+		return
+	}
+	before := members.Encode()
+	c.MaskData(members)
+	for inner := range members {
+		c.maskObject(members, inner, levels-1)
+	}
+	masked := members.Encode()
+	if bytes.Equal(masked, before) {
+		return
+	}
+	if _, isText := f.Text(name); isText {
+		masked = jsonvalue.Quote(string(masked))
+	}
+	f[name] = masked
 }
 
 // AddStored remembers the members of f that keep a value which MaskSetting would mask. They are stored as values at a place.
