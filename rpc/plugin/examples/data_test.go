@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -16,12 +15,12 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/structpb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/samples"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/examples"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/plugin/sdk"
@@ -45,29 +44,57 @@ func (r reader) Send(chunk *pb.ImportRequest) error {
 		r.node(n)
 	}
 	for _, answer := range chunk.Traffic.GetAnswers() {
-		call := cmp.Or(answer.Call, answer.Unanswered)
-		r.texts(call.Input)
-		r.texts(call.Output)
-		for _, run := range call.ToolExecutions {
-			r.texts(structpb.NewStringValue(run.GetResult()))
+		if err := r.call(cmp.Or(answer.Call, answer.Unanswered)); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-// texts passes each string of a chat's messages on as a prompt.
-func (r reader) texts(v *structpb.Value) {
-	if text := v.GetStringValue(); text != "" {
-		const id = "01a2fb67-adeb-7d45-a37b-8cff47ded85d"
-		prompt := &pb.PromptNode{Id: id, SessionId: id, Content: text, Metadata: &pb.PromptMetadata{Model: "m"}}
-		r.node(&pb.Node{Id: id, Type: pb.NodeType_NODE_TYPE_PROMPT, NodeData: &pb.Node_Prompt{Prompt: prompt}})
+const anyID = "01a2fb67-adeb-7d45-a37b-8cff47ded85d"
+
+// call passes on the texts of a chat's call. As in a server, those of a tool are in an invocation: content_validator
+// limits the length of a prompt, and not that of a tool's result.
+func (r reader) call(call *pb.RecordCallRequest) error {
+	r.metadata(call.SessionMetadata)
+	r.metadata(call.Metadata)
+	for _, run := range call.ToolExecutions {
+		r.tool(run.Arguments, run.GetResult())
 	}
-	for _, element := range v.GetListValue().GetValues() {
-		r.texts(element)
+	chat := slices.Concat(call.Input.GetListValue().AsSlice(), call.Output.GetListValue().AsSlice())
+	messages, err := message.Parse(chat, message.User)
+	for _, m := range messages {
+		for _, part := range m.Parts {
+			if m.Role == message.Tool {
+				r.tool("", part.Text)
+			} else {
+				r.prompt(part.Text)
+			}
+		}
+		for _, toolCall := range m.ToolCalls {
+			r.tool(toolCall.Arguments, "")
+		}
 	}
-	for _, member := range v.GetStructValue().GetFields() {
-		r.texts(member)
+	return err
+}
+
+func (r reader) metadata(entries map[string]string) {
+	if len(entries) > 0 {
+		r.node(&pb.Node{Id: anyID, NodeData: &pb.Node_Session{Session: &pb.Session{Id: anyID, Metadata: entries}}})
 	}
+}
+
+func (r reader) prompt(text string) {
+	if text == "" {
+		return
+	}
+	prompt := &pb.PromptNode{Id: anyID, SessionId: anyID, Content: text, Metadata: &pb.PromptMetadata{Model: "m"}}
+	r.node(&pb.Node{Id: anyID, Type: pb.NodeType_NODE_TYPE_PROMPT, NodeData: &pb.Node_Prompt{Prompt: prompt}})
+}
+
+func (r reader) tool(arguments, result string) {
+	tool := &pb.ToolInvocationNode{Id: anyID, ResponseId: anyID, ToolName: "t", Parameters: arguments, Status: "success", Result: &result}
+	r.node(&pb.Node{Id: anyID, Type: pb.NodeType_NODE_TYPE_TOOL_INVOCATION, NodeData: &pb.Node_ToolInvocation{ToolInvocation: tool}})
 }
 
 func (r reader) CloseAndRecv() (*pb.ImportResponse, error) {
@@ -146,7 +173,7 @@ func runGuards(t *testing.T, root string) guardResults {
 		}
 	}()
 	var out strings.Builder
-	texts, changed, refused := 0, map[string]int{}, map[string]int{}
+	texts, changed := 0, map[string]int{}
 	var settings []plugin.Setting
 	for i, open := range examples.All()[:3] {
 		name := open().Metadata().Name
@@ -181,19 +208,12 @@ func runGuards(t *testing.T, root string) guardResults {
 			hook, record = sdk.BeforeCreateSession, proto.Clone(s)
 		}
 		err := host.Before(t.Context(), hook, &plugin.Caller{Tenant: "default"}, &plugin.Record{Message: record})
-		var refusal *plugin.Error
-		if errors.As(err, &refusal) {
-			refused[refusal.Plugin]++
-			fmt.Fprintf(&out, "refused %v\n", err)
-		} else if err != nil {
-			t.Error(err)
+		if err != nil {
+			t.Errorf("record %d: %v", records, err)
 		}
 	}}, sources, importer.Options{})
 	if err != nil {
 		t.Fatal(err)
-	}
-	if len(refused) > 0 {
-		t.Errorf("refused: %v\n%s", refused, out.String())
 	}
 	return guardResults{records, texts, changed, out.String()}
 }
