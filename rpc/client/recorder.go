@@ -27,7 +27,7 @@ const (
 	maxQueuedBytes = 128 << 20
 	maxBatchCalls  = 100
 	maxBatchBytes  = 2 << 20
-	// maxQueuedAge is how long an erasure refuses the earlier calls of its user. An older call could bring her data back.
+	// maxQueuedAge equals the time for which an erasure refuses its user's earlier calls. An older call could bring the data back.
 	maxQueuedAge = 24 * time.Hour
 	// An outage looks like a call that always times out. After probeInterval, the recorder tells them apart with another
 	// call. If the cluster takes that, the first is retried for lastRetry, because the outage may just have ended.
@@ -70,7 +70,7 @@ type queuedCall struct {
 	expires time.Time
 	// translate is Translate, which runs once.
 	translate func() (warning string, err error)
-	// wasTried is true if the call has had its turn, or an answer ahead of it. Only the recorder's goroutine uses it.
+	// wasTried keeps a call from serving as a probe: it was sent alone, or has an answer. Only the recorder's goroutine uses it.
 	wasTried bool
 }
 
@@ -103,7 +103,10 @@ func (r *recorder) tryEnqueue(e *modelcall.Exchange) error {
 		return errQueueFull
 	}
 	r.queue = append(r.queue, &queuedCall{
-		Exchange: e, done: make(chan struct{}), expires: time.Now().Add(maxQueuedAge).Round(0), translate: sync.OnceValues(e.Translate),
+		Exchange:  e,
+		done:      make(chan struct{}),
+		expires:   time.Now().Add(maxQueuedAge).Round(0),
+		translate: sync.OnceValues(e.Translate),
 	})
 	r.bytes += e.Size()
 	if len(r.queue) == 1 {
@@ -215,7 +218,7 @@ func (r *recorder) request(calls ...*queuedCall) (*pb.RecordCallsResponse, error
 	return r.calls.RecordCalls(r.ctx, req)
 }
 
-// clusterTakesAnother sends the smallest call that has not had its turn. That call stays in the queue. A refusal proves
+// clusterTakesAnother sends the smallest call that was not yet tried. That call stays in the queue. A refusal proves
 // nothing, because a node without a leader also refuses invalid calls.
 func (r *recorder) clusterTakesAnother() bool {
 	r.mu.Lock()

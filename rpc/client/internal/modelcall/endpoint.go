@@ -31,30 +31,51 @@ var unsupported = regexp.MustCompile(`(/(batches|batchPredictionJobs|completions
 // Endpoint returns what a POST to a path does, and the model if the path names it.
 func Endpoint(urlPath string) (kind Kind, model string) {
 	name, method, _ := strings.Cut(path.Base(urlPath), ":")
-	switch {
-	case name == "count-tokens":
+	if name == "count-tokens" {
 		return Other, ""
-	case method == "generateContent", method == "streamGenerateContent", method == "rawPredict", method == "streamRawPredict":
-		return Chat, name
-	case method == "embedContent", method == "batchEmbedContents", method == "predict" && strings.Contains(name, "embedding"):
-		return Embedding, name
-	case name == "responses", name == "interactions",
-		strings.HasSuffix(urlPath, "/chat/completions"), strings.HasSuffix(urlPath, "/v1/messages"):
+	}
+	if kind := kindOfMethod(name, method); kind != Other {
+		return kind, name
+	}
+	switch name {
+	case "responses", "interactions":
 		return Chat, ""
-	case strings.HasSuffix(urlPath, "/responses/compact"):
-		return Compaction, ""
-	case name == "embeddings":
+	case "embeddings":
 		return Embedding, ""
-	case strings.HasSuffix(urlPath, "/audio/transcriptions"), strings.HasSuffix(urlPath, "/audio/translations"):
+	}
+	parent, last := path.Split(urlPath)
+	switch path.Base(parent) + "/" + last {
+	case "chat/completions", "v1/messages":
+		return Chat, ""
+	case "responses/compact":
+		return Compaction, ""
+	case "audio/transcriptions", "audio/translations":
 		return Transcription, ""
-	case strings.HasSuffix(urlPath, "/audio/speech"):
+	case "audio/speech":
 		return Speech, ""
-	case path.Base(path.Dir(urlPath)) == "images" && (name == "generations" || name == "edits" || name == "variations"):
+	case "images/generations", "images/edits", "images/variations":
 		return Image, ""
-	case method == "predict" && strings.HasPrefix(name, "imagen"):
-		return Image, name
-	case unsupported.MatchString(urlPath):
+	}
+	if unsupported.MatchString(urlPath) {
 		return Unsupported, ""
 	}
 	return Other, ""
+}
+
+// kindOfMethod reads Google's paths, which end in a model and a method: gemini-2.5-pro:generateContent.
+func kindOfMethod(model, method string) Kind {
+	switch method {
+	case "generateContent", "streamGenerateContent", "rawPredict", "streamRawPredict":
+		return Chat
+	case "embedContent", "batchEmbedContents":
+		return Embedding
+	case "predict":
+		if strings.Contains(model, "embedding") {
+			return Embedding
+		}
+		if strings.HasPrefix(model, "imagen") {
+			return Image
+		}
+	}
+	return Other
 }

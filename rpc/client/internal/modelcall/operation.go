@@ -1,6 +1,9 @@
 package modelcall
 
-// This file forwards transcriptions, speech and generated images. The server reads the providers' fields.
+// Transcriptions, speech and generated images are sent as forms or answered with audio, but a call is recorded as JSON.
+// This file converts them, and leaves out the audio. The server reads the providers' fields:
+//
+//	a form with model=whisper-1 and the file call.mp3  →  {"model": "whisper-1", "file": "call.mp3"}
 
 import (
 	"bytes"
@@ -13,7 +16,6 @@ import (
 	"mime"
 	"mime/multipart"
 	"net/http"
-	"slices"
 	"strings"
 
 	"google.golang.org/protobuf/types/known/structpb"
@@ -25,7 +27,7 @@ var operations = map[Kind]string{
 	Transcription: string(message.Transcription), Speech: string(message.Speech), Image: string(message.ImageGeneration),
 }
 
-// IsAudio reports whether the response, whose status is set, is audio.
+// IsAudio reports whether the response is audio. Status must be set.
 func (e *Exchange) IsAudio(contentType string) bool {
 	isText := strings.Contains(contentType, "json") || strings.Contains(contentType, "event-stream")
 	return e.kind == Speech && e.Status < http.StatusMultipleChoices && !isText
@@ -99,9 +101,10 @@ func formFields(form *multipart.Reader) (object, error) {
 		isImage := name == "image" || name == "mask"
 		if name == "file" {
 			fields[name] = part.FileName()
+			continue
 		}
 		isOtherUpload := part.FileName() != "" && !isImage
-		if name == "file" || name == "known_speaker_references" || isOtherUpload { // these have audio
+		if name == "known_speaker_references" || isOtherUpload { // these have audio too
 			continue
 		}
 		data, err := io.ReadAll(part)
@@ -127,9 +130,9 @@ func (e *Exchange) readOutput(received []byte) (any, reply) {
 	if json.Unmarshal(received, &body) == nil && body != nil {
 		return body, reply{complete: true, failure: failureOf(body)}
 	}
-	isStream := slices.ContainsFunc([]string{"data:", "event:", ":"}, func(start string) bool { return bytes.HasPrefix(received, []byte(start)) })
+	beginsWith := func(start string) bool { return bytes.HasPrefix(received, []byte(start)) }
 	switch {
-	case isStream:
+	case beginsWith("data:"), beginsWith("event:"), beginsWith(":"):
 		return readOperationStream(parseEvents(received))
 	case e.kind == Transcription && e.ReadToEnd:
 		return strings.ToValidUTF8(string(received), "\uFFFD"), reply{complete: true}

@@ -54,14 +54,7 @@ func (p Part) Reference() string {
 // Bytes returns the file that the part itself holds. ok is false if it only refers to one.
 func (p Part) Bytes() (data []byte, ok bool) {
 	if p.Data == "" {
-		header, escaped, found := strings.Cut(p.URL, ",")
-		switch {
-		case !found || !isDataURL(header):
-			return nil, false
-		case strings.HasSuffix(strings.ToLower(header), ";base64"):
-			return Part{Data: escaped}.Bytes()
-		}
-		return []byte(unescape(escaped)), true
+		return dataURLBytes(p.URL)
 	}
 	if strings.HasPrefix(p.Data, langfuseMedia) {
 		return nil, false
@@ -71,10 +64,22 @@ func (p Part) Bytes() (data []byte, ok bool) {
 	if decoded, form := decodeBase64(p.Data); form != nil && !isProse {
 		return decoded, true
 	}
-	if isBinaryType(p.MediaType) || p.MediaType == "" && p.Kind != File { // a placeholder, or base64 that the sender cut
+	isUntypedMedia := p.MediaType == "" && p.Kind != File
+	if isBinaryType(p.MediaType) || isUntypedMedia { // a placeholder, or base64 that the sender cut
 		return nil, false
 	}
 	return []byte(p.Data), true
+}
+
+func dataURLBytes(url string) (data []byte, ok bool) {
+	header, escaped, found := strings.Cut(url, ",")
+	switch {
+	case !found || !isDataURL(header):
+		return nil, false
+	case strings.HasSuffix(strings.ToLower(header), ";base64"):
+		return Part{Data: escaped}.Bytes()
+	}
+	return []byte(unescape(escaped)), true
 }
 
 // Read returns the file of a part, inline or uploaded, or [ErrNoFile]. The media type is empty if no sender stated it.

@@ -16,7 +16,7 @@ import (
 // maxFoundFiles bounds the files that are found in one text.
 const maxFoundFiles = 100
 
-// fileHints are texts of which each file that FilesIn finds has one. They spare most texts the parsing.
+// A text without any of the fileHints has no file, and is not parsed.
 var fileHints = []string{";base64,", langfuseMedia, "mime", "media_type", "mediaType", `audio"`, "image_generation_call"}
 
 var anyUploadReference = regexp.MustCompile(langfuseMedia + `[^@\s]*@@@`)
@@ -83,7 +83,7 @@ func embeddedFile(o object) (Part, bool) {
 	if data := o.text("result"); data != "" && o.text("type") == "image_generation_call" {
 		return Part{Kind: Image, MediaType: "image/" + cmp.Or(o.text("output_format"), "png"), Data: data}, true
 	}
-	if data := o.text("audio"); data != "" && isAudio(o) { // the Realtime API does not state its format, whose default this is
+	if data := o.text("audio"); data != "" && isAudio(o) { // the Realtime API states no format; PCM is its default
 		return Part{Kind: Audio, MediaType: "audio/pcm", Data: data}, true
 	}
 	p, _ := readMedia(o)

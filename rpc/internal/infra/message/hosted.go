@@ -110,7 +110,7 @@ func (m Message) HasPlaceholder() bool {
 	})
 }
 
-// LacksContent is HasPlaceholder, but takes an uploaded file for content, because the server keeps that too.
+// LacksContent is like HasPlaceholder, but an uploaded file counts as content, because the server keeps that too.
 func (m Message) LacksContent() bool {
 	isUpload := func(p Part) bool { return p.UploadID() != "" }
 	if slices.ContainsFunc(m.Parts, isUpload) {

@@ -35,7 +35,8 @@ var operationSettings = strings.Fields(`language temperature response_format voi
 	output_format output_compression input_fidelity moderation number_of_images sample_count aspect_ratio image_size
 	sample_image_size negative_prompt guidance_scale seed edit_mode person_generation`)
 
-// ParseRequest reads the fields of a request, or else what the function [ParseRequest] reads. The error is an [*Error].
+// ParseRequest reads the fields of a request. One that has messages is read by the function [ParseRequest]. The error is
+// an [*Error].
 func (op Operation) ParseRequest(v any) (Request, error) {
 	o, isObject := asObject(v)
 	_, isChat := asList(o.value(listMembers...))
@@ -68,7 +69,8 @@ func (op Operation) ParseRequest(v any) (Request, error) {
 // unstoredAudio returns the part that [Parse] makes of audio without data. It marks an input as incomplete.
 func unstoredAudio(filename string) Part {
 	part := map[string]any{"type": "audio"}
-	if filename != "" && len(filename) <= 255 && !strings.HasPrefix(filename, "data:") { // and not the audio itself
+	isAudioItself := len(filename) > 255 || strings.HasPrefix(filename, "data:")
+	if filename != "" && !isAudioItself {
 		part["filename"] = filename
 	}
 	return Part{Kind: Other, Text: JSONText(part)}
@@ -92,12 +94,14 @@ func (m *Message) addImage(o object, format string) bool {
 		o = inner
 	}
 	plain := object{
-		"data": o.text("b64_json", "image_bytes", "imageBytes", "bytesBase64Encoded"), "file_id": o["file_id"],
+		"data":       o.text("b64_json", "image_bytes", "imageBytes", "bytesBase64Encoded"),
+		"file_id":    o["file_id"],
 		"url":        o.text("url", "image_url", "gcs_uri", "gcsUri"),
 		"media_type": o.text("mime_type", "mimeType"),
 	}
 	if plain["data"] != "" && plain["media_type"] == "" {
-		plain["media_type"] = "image/" + strings.Replace(cmp.Or(o.text("output_format"), format, "png"), "svg", "svg+xml", 1)
+		subtype := cmp.Or(o.text("output_format"), format, "png")
+		plain["media_type"] = "image/" + strings.Replace(subtype, "svg", "svg+xml", 1)
 	}
 	part, ok := mediaPart(plain, "image")
 	if ok {
@@ -110,24 +114,23 @@ func (m *Message) addImage(o object, format string) bool {
 func (op Operation) ParseResponse(v, request any, failed bool) (r Response, err error) {
 	o, _ := asObject(v)
 	asked, _ := asObject(request)
-	billed := &pb.MediaUsage{}
 	if o.value("candidates", "choices", "error") != nil {
 		r, err = ParseResponse(v)
 	} else {
 		r.Model = o.text("model")
 		err = r.addUsage(o)
 	}
-	if failed && v == nil || r.Error != "" || err != nil {
+	failedWithoutBody := failed && v == nil
+	if failedWithoutBody || r.Error != "" || err != nil {
 		return r, err
 	}
 	reply := Message{Role: Assistant}
+	billed := &pb.MediaUsage{}
 	switch op {
 	case Transcription:
 		text, _ := v.(string)
 		reply.addText(Text, cmp.Or(text, o.text("text")))
-		if seconds, ok := number(cmp.Or(o.object("usage")["seconds"], o["duration"])); ok && seconds > 0 && seconds < 1e9 {
-			billed.AudioMs = int64(math.Round(seconds * 1000))
-		}
+		billed.AudioMs = transcribedMs(o)
 	case Speech:
 		r.Messages = nil
 		reply.Parts = []Part{unstoredAudio("")}
@@ -146,6 +149,16 @@ func (op Operation) ParseResponse(v, request any, failed bool) (r Response, err 
 		r.Media = billed
 	}
 	return r, nil
+}
+
+// transcribedMs returns the length of the audio that a response states, or 0.
+func transcribedMs(response object) int64 {
+	const maxSeconds = 1e9
+	seconds, ok := number(cmp.Or(response.object("usage")["seconds"], response["duration"]))
+	if ok && seconds > 0 && seconds < maxSeconds {
+		return int64(math.Round(seconds * 1000))
+	}
+	return 0
 }
 
 // addGenerated adds the images of a response, and returns their number.

@@ -54,12 +54,13 @@ func (m Message) chatContent(annotated bool) any {
 		parts = append(parts, part)
 		last = p
 	}
+	showsTitle := annotated && last.Title != ""
 	switch {
 	case len(parts) == 0 && (len(m.ToolCalls) > 0 || m.Has(Refusal)):
 		return nil
 	case len(parts) == 0:
 		return ""
-	case len(parts) == 1 && last.Kind == Text && (!annotated || last.Title == ""):
+	case len(parts) == 1 && last.Kind == Text && !showsTitle:
 		return last.Text
 	}
 	return parts

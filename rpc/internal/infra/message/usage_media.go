@@ -28,8 +28,8 @@ var (
 		"token": "", "tokens": "", "details": "", "read": "", "by": "", "modality": "",
 	}
 	modalities = []string{"audio", "image", "video", "text"}
-	// mediaSides is in the order of precedence: the name of a cached count may also say "input".
-	mediaSides = []string{"cached", "output", "input"}
+	// mediaSides is in ascending precedence: the name of a cached count may also say "input".
+	mediaSides = []string{"", "input", "output", "cached"}
 )
 
 // addMedia notes a member of a usage object if it counts the tokens of one modality. name is in snake case.
@@ -45,7 +45,7 @@ func (t *tally) addMedia(name string, n int64) {
 			return
 		case slices.Contains(modalities, meaning):
 			modality = meaning
-		case meaning != "" && (side == "" || slices.Index(mediaSides, meaning) < slices.Index(mediaSides, side)):
+		case slices.Index(mediaSides, meaning) > slices.Index(mediaSides, side):
 			side = meaning
 		}
 	}
@@ -71,7 +71,8 @@ func (t *tally) addModalities(o object) {
 }
 
 func listsModalities(key string) bool {
-	return slices.ContainsFunc([]string{"TokensDetails", "_tokens_details", "_by_modality"}, func(end string) bool { return strings.HasSuffix(key, end) })
+	endsIn := func(end string) bool { return strings.HasSuffix(key, end) }
+	return endsIn("TokensDetails") || endsIn("_tokens_details") || endsIn("_by_modality")
 }
 
 // IsUsageList reports whether [ReadUsage] reads a list in a member of a usage object.
@@ -86,8 +87,11 @@ func (t *tally) mediaUsage() *pb.MediaUsage {
 	}
 	n := t.media
 	m := &pb.MediaUsage{
-		AudioInputTokens: n["audio input"], CachedAudioTokens: n["audio cached"], AudioOutputTokens: n["audio output"],
-		ImageInputTokens: n["image input"] + n["video input"], CachedImageTokens: n["image cached"] + n["video cached"],
+		AudioInputTokens:  n["audio input"],
+		CachedAudioTokens: n["audio cached"],
+		AudioOutputTokens: n["audio output"],
+		ImageInputTokens:  n["image input"] + n["video input"],
+		CachedImageTokens: n["image cached"] + n["video cached"],
 		ImageOutputTokens: n["image output"],
 	}
 	if _, hasText := n["text output"]; !hasText && proto.Size(m) == 0 {

@@ -59,7 +59,7 @@ var alwaysSearches = regexp.MustCompile(`(?i)gpt-[\w.-]+-search\b`)
 // BilledSearches returns the web searches that a call of a model pays for: those that it states, or else those in its reply
 // that did not fail. stated, reply and u may be nil.
 func BilledSearches(model string, stated *int64, reply *Message, u *Usage) (n int64) {
-	hasAnswered := reply != nil && reply.Size() > 0 || u != nil && u.Completion > 0
+	hasAnswered := (reply != nil && reply.Size() > 0) || (u != nil && u.Completion > 0)
 	if stated != nil {
 		n = *stated
 	} else if hasAnswered && alwaysSearches.MatchString(model) {

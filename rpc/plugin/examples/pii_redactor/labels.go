@@ -50,7 +50,8 @@ func (l *name) isPhone() bool {
 
 // nearby returns the end of the text before a number: 28 letters, or 9 Chinese, Japanese or Korean characters.
 func nearby(before string) string {
-	const near, firstWide = 28, 0x2E80
+	const near = 28
+	const firstWide = 0x2E80 // the first of the CJK blocks
 	start := len(before)
 	for width := 0; width < near && start > 0; width++ {
 		r, size := utf8.DecodeLastRuneInString(before[:start])
@@ -92,7 +93,7 @@ func hasIDLabel(l *name, before string) bool {
 	}
 	before = strings.ToLower(nearby(before))
 	namesPerson := strings.Contains(before, "user") || strings.Contains(before, "caller")
-	return endsInNoun(before, orderNouns) || !namesPerson && endsInNoun(before, idNouns)
+	return endsInNoun(before, orderNouns) || (!namesPerson && endsInNoun(before, idNouns))
 }
 
 // endsInNoun reports whether a text ends in one of some nouns, apart from fillers: "order no. ", "订单号是".

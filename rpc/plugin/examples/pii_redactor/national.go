@@ -29,7 +29,8 @@ func national(text string, g *groups, done int) int {
 		}
 		start, end := g.from[0], g.to[n-1]
 		followsHit := done > 0 && start == done+1
-		if !followsHit && continuesBefore(text, g, n) || isAmount(text[:start], text[end:]) {
+		endsLongerValue := !followsHit && continuesBefore(text, g, n)
+		if endsLongerValue || isAmount(text[:start], text[end:]) {
 			return 0
 		}
 		return end
@@ -167,15 +168,17 @@ func continuesBefore(text string, g *groups, n int) bool {
 // isPrice reports whether g is written in thousands, and is an amount even after a plus or the word "phone": 1 299 000, or
 // 12 500 000 with a currency or cents.
 func isPrice(text string, g *groups) bool {
-	const thousands = 3 // groups: a longer number may be a phone's
-	isInThousands := g.hasShape(min(g.n, thousands), 1, 3, 3) || g.hasShape(min(g.n, thousands), 2, 3, 3)
+	const priceGroups = 3 // a number with more groups may be a phone number
+	n := min(g.n, priceGroups)
+	isInThousands := g.hasShape(n, 1, 3, 3) || g.hasShape(n, 2, 3, 3)
 	if !isInThousands || text[g.from[0]] == '0' || g.between[1] != g.between[2] {
 		return false
 	}
-	rest := text[g.to[thousands-1]:]
+	rest := text[g.to[n-1]:]
 	hasCents := centsPattern.MatchString(rest)
 	hasSeparator := g.between[1] == ' ' || g.between[1] == '.'
-	if !hasSeparator || g.n > thousands && !hasCents {
+	hasMoreGroups := g.n > priceGroups && !hasCents
+	if !hasSeparator || hasMoreGroups {
 		return false
 	}
 	return g.size(0) == 1 || hasCents || currencyCode.MatchString(rest) || isAmount(text[:g.from[0]], rest)
@@ -187,5 +190,5 @@ func isAmount(before, after string) bool {
 	after = strings.TrimPrefix(after, " ")
 	next, size := utf8.DecodeRuneInString(after)
 	beginsNextAmount := len(after) > size && isDigit(after[size])
-	return unicode.Is(unicode.Sc, last) || unicode.Is(unicode.Sc, next) && !beginsNextAmount
+	return unicode.Is(unicode.Sc, last) || (unicode.Is(unicode.Sc, next) && !beginsNextAmount)
 }

@@ -279,7 +279,9 @@ func isIssuer(d []byte, grouped bool) bool {
 		return n == 14 || n == 16
 	case first == 6011, first/100 == 65, first/10 >= 644 && first/10 <= 649, first/100 == 62, first >= 3528 && first <= 3589: // Discover, UnionPay, JCB
 		return n >= 16
-	case first/10 == 508, first/100 == 60, first/100 == 81, first/100 == 82, first >= 2200 && first <= 2205, first == 9792: // RuPay, Mir, Troy
+	case first/10 == 508, first/100 == 60, first/100 == 81, first/100 == 82: // RuPay
+		return n == 16
+	case first >= 2200 && first <= 2205, first == 9792: // Mir, Troy
 		return n == 16
 	case first/10 == 506, first/100 == 63, first/100 == 67: // Verve, Elo, Maestro
 		return n == 16

@@ -12,8 +12,9 @@ func telephone(l *name, text string, g *groups, done int) (start, end int) {
 	if isPrice(text, g) {
 		return 0, 0
 	}
-	// One byte separates the digits from a word or number, other than a label or the last hit.
-	afterWord := start > 1 && isAlnum(text[start-2]) && start != done+1 && !followsTel(text[:start-1])
+	// afterWord is true if one byte separates the digits from a word or a number, as in "v2-0123".
+	followsHit := start == done+1
+	afterWord := start > 1 && isAlnum(text[start-2]) && !followsHit && !followsTel(text[:start-1])
 	if start > 0 && text[start-1] == '+' && !afterWord {
 		if text[start] == '0' {
 			return 0, 0
@@ -30,7 +31,8 @@ func telephone(l *name, text string, g *groups, done int) (start, end int) {
 	if end == 0 {
 		return 0, 0
 	}
-	if start > 0 && text[start-1] == '(' && g.between[1] == ')' && end > g.to[0] {
+	hasBracketedCode := start > 0 && text[start-1] == '(' && g.between[1] == ')'
+	if hasBracketedCode && end > g.to[0] {
 		start--
 	}
 	return start, end
@@ -49,7 +51,8 @@ func followsTel(before string) bool {
 func domestic(l *name, text string, g *groups, done int) int {
 	start := g.from[0]
 	end := national(text, g, done)
-	if longest := max(end, dialled(text, g, minPhoneDigits)); longest > 0 && hasPhoneLabel(l, text[:start], text[start:longest]) {
+	longest := max(end, dialled(text, g, minPhoneDigits))
+	if longest > 0 && hasPhoneLabel(l, text[:start], text[start:longest]) {
 		return longest
 	}
 	if end == 0 || hasIDLabel(l, text[:start]) {
@@ -64,7 +67,8 @@ func dialled(text string, g *groups, least int) int {
 	digits, end := 0, 0
 	for i := range g.n {
 		size := g.size(i)
-		if digits+size > most || digits >= usual && !isLastGroup(text, g, i) {
+		isComplete := digits >= usual && !isLastGroup(text, g, i)
+		if digits+size > most || isComplete {
 			break
 		}
 		strayDigit := i > 1 && size < 2 && g.between[i] != ')' // unlike the 1 of +33 (0)1 23 45 67 89
@@ -83,7 +87,8 @@ func dialled(text string, g *groups, least int) int {
 // isLastGroup reports whether group i belongs to a number that is long enough without it, as in +90 501 234 56 78.
 func isLastGroup(text string, g *groups, i int) bool {
 	const mostWithPair = 13
-	if isHour(text, g, i) || g.size(i) < 3 && g.digits(i+1) > mostWithPair {
+	isExtraPair := g.size(i) < 3 && g.digits(i+1) > mostWithPair
+	if isHour(text, g, i) || isExtraPair {
 		return false
 	}
 	return g.between[i] == g.between[i-1] || text[g.to[i-1]] == '-'

@@ -9,7 +9,7 @@ import (
 	"unicode/utf8"
 )
 
-// fold returns a text with the replacements of [readForm]. Each is shorter than its character.
+// fold replaces each character with its meaning in [readForm]. A replacement is always shorter than its character.
 func fold(text string) string {
 	var plain strings.Builder
 	done := 0

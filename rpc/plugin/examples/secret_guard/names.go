@@ -5,7 +5,7 @@ package secretguard
 
 import "strings"
 
-// ending hashes the last two bytes of a text, ignoring the case of ASCII. Most texts share it with no name.
+// ending hashes the last two bytes of a text, ignoring the case of ASCII. For most texts, no name has that hash.
 func ending(text string) byte { return (text[len(text)-2]|0x20)*31 + (text[len(text)-1] | 0x20) }
 
 // translations returns the names by their ending, in either case.

@@ -360,6 +360,7 @@ func isSecretName(name string) bool {
 	return false
 }
 
+// mayEndSecretName is a quick test for the last letter of an English name: password, secret, key, token.
 func mayEndSecretName(c byte) bool {
 	switch c | 0x20 {
 	case 'd', 't', 'y', 'n':
