@@ -53,8 +53,13 @@ export class Capture {
     if (this.request.onId && this.#bytes < maxIdOffsetBytes) this.#findId(chunk);
     this.#bytes += chunk.length;
     if (this.#bytes <= maxResponseBytes) this.#chunks.push(chunk);
-    const keepsOnlyTail = this.status < 300 && this.request.path.endsWith("/audio/speech");
-    while (keepsOnlyTail && this.#bytes - (this.#chunks[0]?.length ?? 0) >= speechTailBytes) this.#bytes -= this.#chunks.shift()!.length;
+    if (this.status < 300 && this.request.path.endsWith("/audio/speech")) this.#keepOnlyTail();
+  }
+
+  #keepOnlyTail(): void {
+    while (this.#bytes - (this.#chunks[0]?.length ?? 0) >= speechTailBytes) {
+      this.#bytes -= this.#chunks.shift()!.length;
+    }
   }
 
   #findId(chunk: Uint8Array): void {

@@ -7,9 +7,9 @@ export type Operation = (typeof operations)[number];
 
 export const isOperation = (kind: string): kind is Operation => operations.includes(kind as Operation);
 
-/** Of the images of one edit. The server refuses a larger part, and the call's cost would be lost with it. */
+/** The limit for all images of one edit. The server refuses more, and the call's cost would be lost with them. */
 const maxUploadBytes = 11 << 20;
-/** Of the response to a speech request. Its last event has the usage, and the rest is audio. */
+/** Only this much of the end of a speech response is kept: its last event has the usage, and the rest is audio. */
 export const speechTailBytes = 4096;
 const audioMembers = ["known_speaker_references", "input_audio"];
 const lastEvents = ["transcript.text.done", "speech.audio.done", "image_generation.completed", "image_edit.completed"];
@@ -52,13 +52,14 @@ export function assembleOperation(text: string): Assembled {
   const events = eventsOf(text);
   const error = errorOf(events);
   const last = events.filter((event) => lastEvents.includes(textOf(event.type)));
-  if (last.length > 0) return { body: last.length > 1 ? { ...last.at(-1), data: last, b64_json: undefined } : last[0], complete: true, error };
+  if (last.length > 1) return { body: { ...last.at(-1), data: last, b64_json: undefined }, complete: true, error }; // one for each image
+  if (last.length === 1) return { body: last[0], complete: true, error };
   const words = events.map((event) => (event.type === "transcript.text.delta" ? textOf(event.delta) : "")).join("");
   return { body: words ? { text: words } : undefined, complete: false, error };
 }
 
 export function isGeminiSpeech(body: string): boolean {
-  if (!/"responseModalities"\s*:\s*\[\s*"audio"\s*\]/i.test(body)) return false;
+  if (!/"responseModalities"\s*:\s*\[\s*"audio"\s*\]/i.test(body)) return false; // spares most bodies the parsing
   return /^\["audio"\]$/i.test(JSON.stringify(object(object(parse(body)).generationConfig).responseModalities));
 }
 

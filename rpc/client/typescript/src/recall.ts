@@ -14,7 +14,8 @@ export function refuseUnsetUser(method: string, input: AnyInput): void {
   if (!isUnset(fields.user) || fields.namespace?.length) return;
   const metadata = fields.metadata ?? {};
   const isUnsetInMetadata = ["user_id", "user"].some((key) => key in metadata && isUnset(metadata[key]));
-  if (isUnsetInMetadata || ("user" in fields && Object.values(metadata).every(isUnset))) {
+  const isOnlyScope = "user" in fields && Object.values(metadata).every(isUnset);
+  if (isUnsetInMetadata || isOnlyScope) {
     throw new TypeError("the user of a recall is undefined or null; name a user, or leave it out to read what has no user");
   }
 }

@@ -100,7 +100,7 @@ export function withFields<T>(inner: Call, body: () => T): T {
   // Work that outlives a private session may serve another user's chat, which `nest` has left unmarked.
   const fields = states.get(outer)?.ended ? nested : keepPrivate(nested, outer);
   const servesOtherUser = states.get(outer)?.ended && users(inner).some((user) => !users(outer).includes(user));
-  if (servesOtherUser) fields.metadata = inner.metadata; // nor is that chat the application's own
+  if (servesOtherUser) fields.metadata = inner.metadata; // it does not inherit the mark of `applicationCalls` either
   const state: Lease = { ended: false, run: (step) => current.run(fields, step) };
   states.set(fields, state);
   owners.set(fields, users(inner).length > 0 ? state : (owners.get(outer) ?? state));

@@ -35,8 +35,10 @@ export interface RealtimeOwner extends Partial<Emitter> {
 }
 
 export function isRealtime(owner: RealtimeOwner): boolean {
-  const isSocket = owner.url && owner.socket && owner.on && !("_client" in owner); // those of Responses and Live keep their client
-  return Boolean(isSocket || (owner.transport?.connectionState && owner.currentAgent));
+  const isOtherApi = "_client" in owner; // a ResponsesWS or a LiveWS
+  const isSocket = owner.url && owner.socket && owner.on && !isOtherApi;
+  const isAgentSession = owner.transport?.connectionState && owner.currentAgent;
+  return Boolean(isSocket || isAgentSession);
 }
 
 const describe = ({ code, reason }: Closed): string => `closed${code ? ` with code ${code}` : ""} ${reason ?? ""}`.trim();

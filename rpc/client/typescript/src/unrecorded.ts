@@ -14,10 +14,13 @@ export const unrecorded = Object.entries({
 
 type Methods = Partial<Record<"buildRequest" | "buildURL", (this: { fetch: object }, ...args: unknown[]) => unknown>>;
 const observed = new WeakSet<Methods>();
+const socketPath = /^\/(responses$|live\b|realtime\/translations$)/;
 
 /**
- * Reports a ResponsesWS or a LiveWS with the fetch function of its client. It asks the client for a URL, with a query that belongs to no
- * HTTP request. This changes the client's class, so that copies of the client are observed too.
+ * Calls `report` with the client's fetch function when a ResponsesWS or a LiveWS opens. Such a socket asks its client for a URL, with a
+ * query that belongs to no HTTP request. This changes the client's class, so that copies of the client are observed too.
+ *
+ * A Realtime socket cannot be noticed: it builds its own URL, needs no client, and may be wrapped after it is created.
  */
 export function observeWebSockets(client: object, report: (fetch: object) => void): void {
   const methods = Object.getPrototypeOf(client) as Methods;
@@ -31,7 +34,8 @@ export function observeWebSockets(client: object, report: (fetch: object) => voi
     return buildRequest.call(this, options, ...rest);
   };
   methods.buildURL = function (path, query, ...rest) {
-    if (/^\/(responses$|live\b|realtime\/translations$)/.test(String(path)) && query instanceof Object && !httpQueries.has(query)) report(this.fetch);
+    const isOutsideRequest = query instanceof Object && !httpQueries.has(query);
+    if (isOutsideRequest && socketPath.test(String(path))) report(this.fetch);
     return buildURL.call(this, path, query, ...rest);
   };
 }

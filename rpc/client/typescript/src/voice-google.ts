@@ -12,15 +12,15 @@ const transcriptOf = (speech: Item): string => textOf(objects(speech.message.par
 
 export class Live extends Connection {
   protected readonly messagesMember = "contents";
-  /** Longer, and her next words would count as late ones. */
+  /** With a longer wait, the user's next question would count as a late transcript. */
   protected readonly waitMs = 2000;
   #setup: Json = {};
   #speech?: Item;
   #interrupted = false;
-  // Since the last response began: whether audio was sent, whether the model got a message, and when it was asked.
+  // These three describe the input since the last response began.
   #hasAudio = false;
-  #hasMessage = false;
-  #asked?: number;
+  #hasMessage = false; // a text, a transcript or the result of a tool
+  #askedAt?: number; // its end, from which the first token is timed
 
   protected request(): Json {
     const { model, systemInstruction, tools } = this.#setup;
@@ -40,28 +40,28 @@ export class Live extends Connection {
     const { text, audio, mediaChunks, activityEnd, audioStreamEnd } = object(realtimeInput);
     if (text) this.add(new Item({ role: "user", parts: [{ text }] }));
     if (audio || mediaChunks) this.#hasAudio = true;
-    if (activityEnd || audioStreamEnd) this.#asked = Date.now();
+    if (activityEnd || audioStreamEnd) this.#askedAt = Date.now();
     if (isObject(toolResponse)) {
       this.#endResponse();
       this.add(new Item({ role: "tool", parts: objects(toolResponse.functionResponses).map((functionResponse) => ({ functionResponse })) }));
     }
-    if (text || toolResponse || object(clientContent).turnComplete) this.#ask();
+    if (text || toolResponse || object(clientContent).turnComplete) this.#noteRequest();
   }
 
-  #ask(): void {
+  #noteRequest(): void {
     this.#hasMessage = true;
-    this.#asked = Date.now();
+    this.#askedAt = Date.now();
   }
 
   protected onReceived(event: Json): void {
     const content = object(event.serverContent);
-    if (Object.values(object(event.voiceActivity)).includes("ACTIVITY_END")) this.#asked = Date.now();
-    this.#hear(object(content.inputTranscription));
-    for (const part of objects(object(content.modelTurn).parts)) this.#say(isStream(part) ? { type: "output_audio", transcript: "" } : part);
+    if (Object.values(object(event.voiceActivity)).includes("ACTIVITY_END")) this.#askedAt = Date.now();
+    this.#addTranscript(object(content.inputTranscription));
+    for (const part of objects(object(content.modelTurn).parts)) this.#addOutput(isStream(part) ? { type: "output_audio", transcript: "" } : part);
     const transcript = object(content.outputTranscription).text;
-    if (transcript) this.#say({ type: "output_audio", transcript });
-    for (const functionCall of objects(object(event.toolCall).functionCalls)) this.#say({ functionCall });
-    if (Object.keys(object(event.usageMetadata)).length > 0) this.#count(object(event.usageMetadata));
+    if (transcript) this.#addOutput({ type: "output_audio", transcript });
+    for (const functionCall of objects(object(event.toolCall).functionCalls)) this.#addOutput({ functionCall });
+    if (Object.keys(object(event.usageMetadata)).length > 0) this.#addUsage(object(event.usageMetadata));
     if (content.interrupted && this.open.size > 0) {
       this.#interrupted = true;
       if (this.#speech && !this.#hasMessage) this.#speech.awaited = false; // her next words are the interruption
@@ -69,14 +69,14 @@ export class Live extends Connection {
     if (content.turnComplete) this.#completeTurn(content);
   }
 
-  #hear({ text, finished }: Json): void {
+  #addTranscript({ text, finished }: Json): void {
     if (text) {
       if (!this.#speech?.awaited) {
         this.#speech = this.#addSpeech();
         this.#hasMessage = true;
       }
       this.#speech.message = { role: "user", parts: [{ type: "input_audio", transcript: transcriptOf(this.#speech) + textOf(text) }] };
-      if (this.#hasMessage) this.#asked = Date.now();
+      if (this.#hasMessage) this.#askedAt = Date.now();
     }
     if (finished && this.#speech) this.#speech.awaited = false;
   }
@@ -86,24 +86,26 @@ export class Live extends Connection {
     return this.add(new Item({ role: "user", parts: [{ type: "input_audio" }] }, true));
   }
 
-  #response(): VoiceResponse {
+  #currentResponse(): VoiceResponse {
     const [current] = this.open.values();
     if (current) return current;
     if (this.#hasAudio && !this.#hasMessage) {
       this.#speech = this.#addSpeech();
       this.#speech.awaited = "inputAudioTranscription" in this.#setup;
     }
-    const response = this.begin(randomHex(16), this.#asked);
+    const response = this.begin(randomHex(16), this.#askedAt);
     response.output.set("", this.add(new Item({ role: "model", parts: [] })));
     response.awaitsUsage = true;
-    response.isUntimed = this.#asked === undefined;
-    this.#hasAudio = this.#hasMessage = this.#interrupted = false;
-    this.#asked = undefined;
+    response.isUntimed = this.#askedAt === undefined;
+    this.#hasAudio = false;
+    this.#hasMessage = false;
+    this.#interrupted = false;
+    this.#askedAt = undefined;
     return response;
   }
 
-  #say(part: Json): void {
-    const response = this.#response();
+  #addOutput(part: Json): void {
+    const response = this.#currentResponse();
     response.end = Date.now(); // the turn ends only when its audio has been played
     if (!part.transcript && !part.thought) response.firstToken ??= response.end;
     const item = response.output.get("")!;
@@ -115,8 +117,9 @@ export class Live extends Connection {
     item.message = { role: "model", parts };
   }
 
-  #count(usage: Json): void {
-    const [response = this.waiting.findLast(({ awaitsUsage }) => awaitsUsage)] = this.open.values();
+  #addUsage(usage: Json): void {
+    const [current] = this.open.values();
+    const response = current ?? this.waiting.findLast(({ awaitsUsage }) => awaitsUsage);
     // Without one, the model has listened, and said nothing.
     if (!response) return this.bill({ model: textOf(this.request().model), input: [], output: "", usage });
     response.fields.usage = usage;
@@ -124,15 +127,17 @@ export class Live extends Connection {
   }
 
   #completeTurn(content: Json): void {
-    if (this.open.size > 0 && this.#speech && !this.#hasMessage && transcriptOf(this.#speech)) this.#speech.awaited = false;
+    const answersSpeech = this.open.size > 0 && !this.#hasMessage;
+    if (answersSpeech && this.#speech && transcriptOf(this.#speech)) this.#speech.awaited = false;
     this.#endResponse();
-    if (content.interactionStatus === "IN_PROGRESS") this.#ask(); // the model goes on by itself
+    if (content.interactionStatus === "IN_PROGRESS") this.#noteRequest(); // the model goes on by itself
   }
 
   #endResponse(): void {
     for (const [name, { output }] of this.open) {
       const callsTool = objects(output.get("")?.message.parts).some((part) => part.functionCall);
-      this.end(name, this.#interrupted ? "cancelled" : callsTool ? "tool_calls" : "stop");
+      const reason = callsTool ? "tool_calls" : "stop";
+      this.end(name, this.#interrupted ? "cancelled" : reason);
     }
   }
 }

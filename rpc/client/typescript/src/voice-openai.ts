@@ -36,7 +36,8 @@ export class Realtime extends Connection {
 
   protected onSent(event: Json): void {
     if (event.type !== "response.create") return;
-    if (this.#requests.push({ eventId: event.event_id, asked: object(event.response), start: Date.now() }) > maxRequests) this.#requests.shift();
+    this.#requests.push({ eventId: event.event_id, asked: object(event.response), start: Date.now() });
+    if (this.#requests.length > maxRequests) this.#requests.shift();
   }
 
   protected onReceived(event: Json): void {
@@ -74,11 +75,11 @@ export class Realtime extends Connection {
   #insert(item: Json, previous: string): void {
     const id = textOf(item.id);
     if (this.items.has(id)) return;
-    const isAudio = objects(item.content).some((part) => part.type === "input_audio" && typeof part.transcript !== "string");
+    const lacksTranscript = objects(item.content).some((part) => part.type === "input_audio" && typeof part.transcript !== "string");
     const last = [...this.items.keys()].at(-1);
-    this.add(new Item(messageOf(item), isAudio && Boolean(this.#transcription())), id);
+    this.add(new Item(messageOf(item), lacksTranscript && Boolean(this.#transcription())), id);
     if (previous === last || (previous !== "root" && !this.items.has(previous))) return;
-    const entries = [...this.items];
+    const entries = [...this.items]; // the new item belongs before the end
     entries.splice(entries.findIndex(([name]) => name === previous) + 1, 0, entries.pop()!);
     this.items = new Map(entries);
   }
@@ -96,7 +97,7 @@ export class Realtime extends Connection {
       const { message } = item;
       item.message = { ...message, content: objects(message.content).toSpliced(Number(index), 1, { type: "input_audio", transcript }) };
     }
-    // Where the model responds, the words are the user's message in that call.
+    // If the connection gives responses, the transcript is already stored as the input of one.
     const text = this.request() ? undefined : transcript;
     if (usage || text) this.bill({ operation: "transcription", input: { model: object(this.#transcription()).model }, output: { usage, text } });
   }
@@ -108,12 +109,17 @@ export class Realtime extends Connection {
     if (index >= 0) this.#requests.splice(index, 1);
   }
 
+  /** Returns the settings and the time of a response's request. One that the end of speech caused has none. */
+  #takeRequest(created: Json): { asked: Json; start?: number } {
+    const index = this.#requests.findIndex(({ asked }) => {
+      const hasOtherConversation = asked.conversation === "none" && created.conversation_id;
+      return !hasOtherConversation && canonical(asked.metadata) === canonical(created.metadata);
+    });
+    return index < 0 ? { asked: {} } : this.#requests.splice(index, 1)[0]!;
+  }
+
   #created(created: Json): VoiceResponse {
-    // The end of speech causes a response too, which has no request.
-    const index = this.#requests.findIndex(
-      ({ asked }) => !(asked.conversation === "none" && created.conversation_id) && canonical(asked.metadata) === canonical(created.metadata),
-    );
-    const { asked = {}, start } = this.#requests.splice(index, index < 0 ? 0 : 1)[0] ?? {};
+    const { asked, start } = this.#takeRequest(created);
     const response = this.begin(textOf(created.id), start);
     Object.assign(response.request, settingsOf(asked));
     const prompt = asked.prompt ?? this.#session.prompt;

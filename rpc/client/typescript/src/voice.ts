@@ -11,7 +11,7 @@ import { backgroundTimer } from "./runtime.js";
 import { applicationRole, type Call, roleKey, withoutPrompt } from "./session.js";
 import { withVariables } from "./variables.js";
 
-/** Of one conversation. The oldest are forgotten. */
+/** The most items that a conversation keeps. The oldest are forgotten. */
 const maxItems = 5000;
 const maxErrorChars = 4096;
 
@@ -97,13 +97,15 @@ export abstract class Connection {
   /** Records what is left. Without a failure, the application has ended the connection. */
   finish(failure?: string): void {
     this.#guarded(() => {
-      if (this.#unanswered?.message.role === "user" && this.open.size === 0 && this.request()) this.begin(randomHex(16));
+      const awaitsResponse = this.#unanswered?.message.role === "user" && this.open.size === 0;
+      if (awaitsResponse && this.request()) this.begin(randomHex(16));
       const error = failure && `the connection ended before the response was complete: ${failure}`;
       for (const name of this.open.keys()) this.end(name, failure ? "error" : "abandoned", error);
     }, Infinity);
     unfinished.delete(this);
   }
 
+  /** Runs a step unless the connection has ended, then submits the responses that are ready. Errors are logged. */
   #guarded(step: () => void, until = 0): void {
     if (!unfinished.has(this)) return;
     try {
@@ -139,7 +141,7 @@ export abstract class Connection {
     this.waiting.push(response);
   }
 
-  /** Records what the provider charges for apart from a response. */
+  /** Records a charge that belongs to no response, such as a transcription, as a call of its own. */
   protected bill(fields: Call): void {
     const now = time(Date.now());
     const call = { ...withoutPrompt(this.#fields), ...ofApplication, ...fields, call_id: randomHex(16), start_time: now, end_time: now };
@@ -147,11 +149,12 @@ export abstract class Connection {
     this.queue.submit({ label: "of a voice connection", bytes: json.length, build: () => JSON.parse(json) as Call });
   }
 
-  /** Submits the first responses, as far as they lack nothing or are due by that time. */
+  /** Submits responses in order, up to the first that is incomplete and may wait beyond `until`. */
   #release(until: number): void {
     for (let response = this.waiting[0]; response; response = this.waiting[0]) {
       const { due } = response;
-      if (due > until && (response.awaitsUsage || response.input.some((item) => item.awaited))) {
+      const isIncomplete = response.awaitsUsage || response.input.some((item) => item.awaited);
+      if (isIncomplete && due > until) {
         this.#timer ??= backgroundTimer(() => this.#guarded(() => {}, due), due - performance.now());
         return;
       }

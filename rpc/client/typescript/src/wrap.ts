@@ -291,7 +291,8 @@ function begin(target: Target, url: RequestInfo | URL, init?: RequestInit): Mode
   }
   if (match[0] === "/interactions" && !isInteraction(init.body)) return undefined;
   const body = typeof init.body === "string" ? init.body : undefined;
-  const kind = kinds.find((name) => match.groups?.[name]) ?? (body && /Content$/.test(path) && isGeminiSpeech(body) ? "speech" : "chat");
+  const asksGeminiForSpeech = body && /Content$/.test(path) && isGeminiSpeech(body);
+  const kind = kinds.find((name) => match.groups?.[name]) ?? (asksGeminiForSpeech ? "speech" : "chat");
   if (body === undefined && !isOperation(kind)) {
     queue.drop(`to ${match[0]}`, "its request body is not a string");
     return undefined;

@@ -144,9 +144,9 @@ def _follow_steps(run: _run.Run, args: tuple[Any, ...], options: dict[str, Any])
     own = None
     with never_raising():
         if run.steps is None:
-            own = run.steps = Steps(
-                args[2] if len(args) > 2 else options.get("input")
-            )  # after the runner and the agent
+            given = args[2] if len(args) > 2 else options.get("input")  # it follows the runner and the agent
+            own = Steps(given)
+            run.steps = own
 
     def end(result: Any) -> None:
         run.ended = True
@@ -163,7 +163,8 @@ def _install() -> None:
     @functools.wraps(run)
     async def observed_run(*args: Any, **options: Any) -> Any:
         with _observing(options) as current:
-            end, result = _follow_steps(current, args, options), None
+            end = _follow_steps(current, args, options)
+            result = None
             try:
                 result = await run(*args, **options)
                 return result

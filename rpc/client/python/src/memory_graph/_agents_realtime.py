@@ -45,9 +45,8 @@ def _recording(inner: Any) -> Any:
             default = _wrap_sockets.openai_target(_openai_shared.get_default_openai_client())
             session = getattr(model, "_memory_graph_session", lambda: None)
             run = _run.Run(_agents.user_fields(getattr(session(), "_context_wrapper", None)), {})
-            if connection := _wrap_sockets.record(
-                socket, Realtime, getattr(model, "_memory_graph_target", default), run
-            ):
+            target = getattr(model, "_memory_graph_target", default)
+            if connection := _wrap_sockets.record(socket, Realtime, target, run):
                 connection.agent_fields = lambda: _agent_fields(session())
         return socket
 

@@ -8,9 +8,9 @@ from . import _json
 from .types import Json
 
 OPERATIONS = ("transcription", "speech", "image")
-# Of the images of one edit. The server refuses a larger part, and the call's cost would be lost with it.
+# The limit for all images of one edit. The server refuses more, and the call's cost would be lost with them.
 MAX_UPLOAD_BYTES = 11 << 20
-# Of the response to a speech request. Its last event has the usage, and the rest is audio.
+# Only this much of the end of a speech response is kept: its last event has the usage, and the rest is audio.
 SPEECH_TAIL_BYTES = 4096
 _AUDIO_MEMBERS = ("known_speaker_references", "input_audio")
 _LAST_EVENTS = ("transcript.text.done", "speech.audio.done", "image_generation.completed", "image_edit.completed")
@@ -40,15 +40,17 @@ def read_form(parts: list[Any], operation: str) -> tuple[bytes, list[Upload]]:
 
 
 def _contents(file: Any, limit: int) -> bytes | None:
-    if not isinstance(file, bytes):
-        if not (hasattr(file, "seekable") and file.seekable()):
-            return None
+    """Return None if the file is too large, or if reading it would consume it."""
+    if isinstance(file, bytes):
+        data = file
+    elif hasattr(file, "seekable") and file.seekable():
         position = file.tell()
         file.seek(0)  # as httpx does
         data = file.read(limit + 1)
         file.seek(position)
-        file = data
-    return file if len(file) <= limit else None
+    else:
+        return None
+    return data if len(data) <= limit else None
 
 
 def _image_type(part: Any) -> str:
@@ -87,6 +89,8 @@ def is_gemini_speech(body: Json) -> bool:
 
 
 def drop_gemini_audio(output: Any) -> None:
-    for candidate in output.get("candidates") or [] if isinstance(output, dict) else []:
+    if not isinstance(output, dict):
+        return
+    for candidate in output.get("candidates") or []:
         content = candidate.get("content") or {}
         content["parts"] = [part for part in content.get("parts") or [] if "inlineData" not in part]

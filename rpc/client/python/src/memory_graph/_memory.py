@@ -160,12 +160,8 @@ def warn_once(capture: Capture, cause: str) -> None:
 def _begin(capture: Capture, api: Api) -> _Lookup | None:
     timeout = capture.target.memory_timeout
     fields = capture.exchange.fields
-    if (
-        timeout is None
-        or capture.exchange.kind != "chat"
-        or _scope.is_private(fields)
-        or _scope.is_applications(fields)
-    ):
+    gets_no_memory = _scope.is_private(fields) or _scope.is_applications(fields)
+    if timeout is None or capture.exchange.kind != "chat" or gets_no_memory:
         return None
     user = _user(capture)
     if not user:

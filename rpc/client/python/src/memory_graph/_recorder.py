@@ -211,7 +211,8 @@ class Recorder:
 
     def _deliver(self, call: Fields) -> RecordedCall:
         """Retry the first entry until it expires, or the server takes another call but not this one."""
-        probe_at, give_up = time.monotonic() + PROBE_SECONDS, math.inf
+        probe_at = time.monotonic() + PROBE_SECONDS
+        give_up = math.inf
         while not self._queue[0].has_expired():
             try:
                 reply = self.client.record_call(**call)  # it has its times, so the server recognizes a repeat
@@ -237,7 +238,7 @@ class Recorder:
             return False
         other = min(others, key=lambda entry: entry.size)
         try:
-            self.client.record_call(**other.fields or {})
+            self.client.record_call(**(other.fields or {}))
         except Exception as error:  # a refusal proves nothing: a node without a leader also refuses invalid calls
             other.was_answered = not (isinstance(error, MemoryGraphError) and _is_transient(error))
             return False

@@ -29,7 +29,7 @@ class Run:
     # The LangChain config that was current when the run began.
     config: Any = None
     ended: bool = False
-    # Those of the outermost graph or run of agents.
+    # The model calls of the outermost graph or run of agents.
     steps: Steps | None = None
 
     def trail(self) -> Trail:

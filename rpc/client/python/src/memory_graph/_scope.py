@@ -18,7 +18,8 @@ _USER_KEYS = ("user_id", "user")
 USER_NAME = re.compile(r"(end[\W_]?)?user([\W_]?id)?", re.IGNORECASE)
 _MEMORY_KEY = "memory"
 PRIVATE: Fields = {"session_metadata": {_MEMORY_KEY: "off"}}
-ROLE_KEY, APPLICATION_ROLE = "memory_graph.role", "application"
+ROLE_KEY = "memory_graph.role"
+APPLICATION_ROLE = "application"
 APPLICATION: Fields = {"metadata": {ROLE_KEY: APPLICATION_ROLE}}
 
 
@@ -149,7 +150,9 @@ def refuse_unset_user(recall: object) -> None:
     if not isinstance(recall, Mapping) or recall.get("user") is not None or recall.get("namespace"):
         return
     metadata = recall.get("metadata") or {}
-    if any(metadata.get(key, "") is None for key in _USER_KEYS) or "user" in recall and not metadata:
+    is_unset_in_metadata = any(metadata.get(key, "") is None for key in _USER_KEYS)
+    is_only_scope = "user" in recall and not metadata
+    if is_unset_in_metadata or is_only_scope:
         raise ValueError("the user of a recall is None; name a user, or leave it out to read what has no user")
 
 

@@ -1,8 +1,9 @@
 """Marks the calls of a run's steps as the application's own, once the run has ended.
 
 To answer "Which cafe is good?", a node may ask a model "Is this review about a cafe? I just moved to Berlin". The user
-has not moved. Her messages are those of the conversation that gives the run's answer, and a prompt that is just its
-question. The server has this rule for traces (datapath/recorded/steps.go), but it sees no run without spans.
+has not moved. A prompt counts as hers only if it is in the conversation that gives the run's answer, or if it equals
+her input to the run. Every other call is a step. The server has this rule for traces (datapath/recorded/steps.go), but
+without spans it cannot see a run.
 """
 
 import re
@@ -41,18 +42,20 @@ class _Call:
     prompt: str
     history: frozenset[int]  # hashes of the user messages of its conversation, with the prompt
     replies: list[str] = field(default_factory=list)
-    is_label: bool = False
+    is_label: bool = False  # it replied with a verdict, a title or a search query
 
     def wrote(self, returned: str) -> bool:
+        """Report whether a reply contains the run's answer, or is a part of it."""
+
         def overlaps(reply: str) -> bool:
             shorter, longer = sorted((reply, returned), key=len)
-            return shorter == longer or len(shorter) >= _PHRASE_CHARS and shorter in longer
+            return shorter == longer or (len(shorter) >= _PHRASE_CHARS and shorter in longer)
 
         return bool(returned) and any(map(overlaps, self.replies))
 
 
 class Steps:
-    """The model calls of one outermost run. The recorders' threads read them, and the last thread to finish decides."""
+    """The model calls of one outermost run. They are marked once it has ended and all of them are recorded."""
 
     def __init__(self, given: object) -> None:
         self._lock = threading.RLock()  # the garbage collector may finish an abandoned stream in any thread
@@ -70,13 +73,13 @@ class Steps:
 
         def build() -> Fields | None:
             call = entry.build()
-            if call and not _id_of(call):  # as after an error; a second report needs one
+            if call and not _id_of(call):  # a failed call has no id, but the mark must name one
                 call["call_id"] = uuid.uuid4().hex
             return call
 
         def done(call: Fields, reply: Mapping[str, Any] | None) -> None:
             entry.done(call, reply)
-            with self._lock, suppress(AttributeError, TypeError):  # a provider's SDK sends any messages on
+            with self._lock, suppress(AttributeError, TypeError):  # a provider's SDK accepts malformed messages
                 self._pending -= 1
                 if reply is not None:
                     self._add(recorder, call, reply["session_id"])
@@ -89,7 +92,7 @@ class Steps:
         with self._lock:
             if not isinstance(output, str) and _member(output, _QUESTION_MEMBERS) is not None:
                 self._said = [*_user_texts(output), *self._said]  # a resumed run has its question only in the state
-            answer = _member(output, _ANSWER_MEMBERS) if not isinstance(output, str) else output
+            answer = output if isinstance(output, str) else _member(output, _ANSWER_MEMBERS)
             self._returned = _letters(_text_of(answer[-1] if isinstance(answer, list) and answer else answer))
         self._mark_if_complete()
 
@@ -128,18 +131,21 @@ def _find_steps(calls: list[_Call], said: list[str], returned: str) -> list[_Cal
     def has_question(call: _Call) -> bool:
         return bool(said) and (said[-1] in call.prompt or hash(said[-1]) in call.history)
 
+    # Find the call that gave the run's answer. Each test narrows the candidates, unless none of them passes it.
     answers = _prefer(calls, lambda call: call.wrote(returned))
     answers = _prefer(answers, lambda call: bool(returned) and returned in call.replies)
     answers = _prefer(answers, has_question)
     answer = _prefer(answers, lambda call: not call.is_label)[-1]
-    hers = {*map(hash, said), hash("")}
-    is_stray = said and returned and answer.is_label and not has_question(answer) and not answer.wrote(returned)
-    if not is_stray:
-        hers |= answer.history
-    if not any(has_question(call) and hash(call.prompt) in hers for call in calls):  # a later step reworked the answer
+
+    user_prompts = {*map(hash, said), hash("")}
+    is_unrelated = said and returned and not has_question(answer) and not answer.wrote(returned)
+    if not (is_unrelated and answer.is_label):
+        user_prompts |= answer.history
+    keeps_question = any(has_question(call) and hash(call.prompt) in user_prompts for call in calls)
+    if not keeps_question:  # a later step reworked the answer, so the first call with the question is the user's
         openings = (call for call in _prefer(calls, has_question) if not call.is_label)
-        hers |= next((call.history for call in openings), frozenset())
-    return [call for call in calls if hash(call.prompt) not in hers]
+        user_prompts |= next((call.history for call in openings), frozenset())
+    return [call for call in calls if hash(call.prompt) not in user_prompts]
 
 
 def _prefer(calls: list[_Call], meets: Callable[[_Call], bool]) -> list[_Call]:
@@ -163,12 +169,15 @@ def _is_label(reply: str) -> bool:
 
 def _replies(value: object) -> Iterator[str]:
     """Yield the texts and the arguments of tool calls in the body of any provider's response."""
-    members = value.items() if isinstance(value, dict) else enumerate(value) if isinstance(value, list) else ()
-    for name, member in members:
-        if not isinstance(member, str):
-            yield from _replies(member)
-        elif member and name in _REPLY_MEMBERS:
-            yield member
+    if isinstance(value, list):
+        for element in value:
+            yield from _replies(element)
+    elif isinstance(value, dict):
+        for name, member in value.items():
+            if not isinstance(member, str):
+                yield from _replies(member)
+            elif member and name in _REPLY_MEMBERS:
+                yield member
 
 
 def _member(value: object, names: tuple[str, ...]) -> Any:
@@ -195,7 +204,7 @@ def _user_texts(given: object) -> list[str]:
 
 def _is_from_user(message: object) -> bool:
     role = message[0] if isinstance(message, tuple) and message else _member(message, ("role", "type"))
-    return isinstance(message, str) or isinstance(role, str) and role in ("user", "human")
+    return isinstance(message, str) or (isinstance(role, str) and role in ("user", "human"))
 
 
 def _text_of(message: object) -> str:

@@ -25,6 +25,7 @@ from ._variables import with_variables
 from .types import Json
 
 MAX_ITEMS = 5000  # of one conversation; the oldest are forgotten
+_MAX_ERROR_CHARS = 4096
 
 
 def _size(value: Any) -> int:
@@ -34,7 +35,7 @@ def _size(value: Any) -> int:
 
 
 class Item:
-    """A message of the conversation. It is replaced and never changed, because queued calls share it."""
+    """A message of the conversation. `set` replaces the message and never changes it: queued calls share it."""
 
     def __init__(self, message: Json, *, awaited: bool = False) -> None:
         self.awaited = awaited  # its transcript is still to come
@@ -64,7 +65,7 @@ def _time(seconds: float) -> datetime:
 
 
 class Connection:
-    """A subclass reads one provider's events. No method raises, except the subclass's own."""
+    """One conversation. A subclass reads one provider's events; `read` and `close` log what it raises."""
 
     # The member of a request body that has the messages, and how long a finished response waits for what is late.
     messages_member: str
@@ -81,7 +82,7 @@ class Connection:
         self.waiting: deque[Response] = deque()
         self._recorder = target.recorder
         self._credentials = credentials
-        self._last_input: Item | None = None
+        self._last_input: Item | None = None  # the newest item that a response has seen
         self._timer: threading.Timer | None = None
         self._lock = threading.RLock()
         self._recorder._start()
@@ -125,13 +126,13 @@ class Connection:
         response = self.open.pop(name)
         response.fields["finish_reason"] = reason
         if error:
-            response.fields["error"] = _credentials.redact(error, self._credentials)[:4096]
+            response.fields["error"] = _credentials.redact(error, self._credentials)[:_MAX_ERROR_CHARS]
         response.end = response.end or time.time()
         response.due = time.monotonic() + self.wait_seconds
         self.waiting.append(response)
 
     def bill(self, **fields: Any) -> None:
-        """Record what the provider charges for apart from a response."""
+        """Record a charge that belongs to no response, such as a transcription, as a call of its own."""
         now = _time(time.time())
         call = _scope.without_prompt(self.fields) | _scope.APPLICATION | fields
         call |= {"call_id": uuid.uuid4().hex, "start_time": now, "end_time": now}
@@ -158,10 +159,11 @@ class Connection:
         self.close()
 
     def _release(self, until: float = 0) -> None:
-        """Submit the first responses, as far as they lack nothing or are due by that time."""
+        """Submit responses in order, up to the first that is incomplete and may wait beyond `until`."""
         while self.waiting:
             response = self.waiting[0]
-            if response.due > until and (response.awaits_usage or any(item.awaited for item in response.input)):
+            is_incomplete = response.awaits_usage or any(item.awaited for item in response.input)
+            if is_incomplete and response.due > until:
                 self._wake_at(response.due)
                 return
             if self._timer:

@@ -26,16 +26,17 @@ def _is_stream(part: Json) -> bool:
 
 class Live(Connection):
     messages_member = "contents"
-    wait_seconds = 2.0  # longer, and her next words would count as late ones
+    wait_seconds = 2.0  # with a longer wait, the user's next question would count as a late transcript
 
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self._setup: Json = {}
         self._speech: Item | None = None
         self._interrupted = False
-        # Since the last response began: whether audio was sent, whether the model got a message, and when it was asked.
-        self._has_audio = self._has_message = False
-        self._asked: float | None = None
+        # These three describe the input since the last response began.
+        self._has_audio = False
+        self._has_message = False  # a text, a transcript or the result of a tool
+        self._asked_at: float | None = None  # its end, from which the first token is timed
 
     def request(self) -> Json:
         settings: Json = {name: self._setup[name] for name in ("systemInstruction", "tools") if name in self._setup}
@@ -56,37 +57,37 @@ class Live(Connection):
                     parts = [{"type": "input_audio"} if _is_stream(p) else p for p in turn.get("parts") or []]
                     self.add(Item({"role": turn.get("role") or "user", "parts": parts}))
                 if body.get("turnComplete"):
-                    self._ask()
+                    self._note_request()
             case "realtimeInput" if "text" in body:
                 self.add(Item({"role": "user", "parts": [{"text": body["text"]}]}))
-                self._ask()
+                self._note_request()
             case "realtimeInput":
                 self._has_audio |= "audio" in body or "mediaChunks" in body
                 if "activityEnd" in body or "audioStreamEnd" in body:
-                    self._asked = time.time()
+                    self._asked_at = time.time()
             case "toolResponse":
                 self._end_response()
                 self.add(Item({"role": "tool", "parts": [{"functionResponse": r} for r in body["functionResponses"]]}))
-                self._ask()
+                self._note_request()
 
-    def _ask(self) -> None:
+    def _note_request(self) -> None:
         self._has_message = True
-        self._asked = time.time()
+        self._asked_at = time.time()
 
     def on_received(self, event: Json) -> None:
         content = event.get("serverContent") or {}
         if "ACTIVITY_END" in (event.get("voiceActivity") or {}).values():
-            self._asked = time.time()
+            self._asked_at = time.time()
         if heard := content.get("inputTranscription"):
-            self._hear(heard)
+            self._add_transcript(heard)
         for part in (content.get("modelTurn") or {}).get("parts") or []:
-            self._say({"type": "output_audio", "transcript": ""} if _is_stream(part) else part)
+            self._add_output({"type": "output_audio", "transcript": ""} if _is_stream(part) else part)
         if words := (content.get("outputTranscription") or {}).get("text"):
-            self._say({"type": "output_audio", "transcript": words})
+            self._add_output({"type": "output_audio", "transcript": words})
         for call in (event.get("toolCall") or {}).get("functionCalls") or []:
-            self._say({"functionCall": call})
+            self._add_output({"functionCall": call})
         if usage := event.get("usageMetadata"):
-            self._count(usage)
+            self._add_usage(usage)
         if content.get("interrupted") and self.open:
             self._interrupted = True
             if self._speech and not self._has_message:  # her next words are the interruption
@@ -94,7 +95,7 @@ class Live(Connection):
         if content.get("turnComplete"):
             self._complete_turn(content)
 
-    def _hear(self, transcription: Json) -> None:
+    def _add_transcript(self, transcription: Json) -> None:
         if words := transcription.get("text"):
             if self._speech is None or not self._speech.awaited:
                 self._speech = self._add_speech()
@@ -102,7 +103,7 @@ class Live(Connection):
             before = self._speech.message["parts"][0].get("transcript", "")
             self._speech.set({"role": "user", "parts": [{"type": "input_audio", "transcript": before + words}]})
             if self._has_message:
-                self._asked = time.time()
+                self._asked_at = time.time()
         if self._speech and transcription.get("finished"):
             self._speech.awaited = False
 
@@ -111,48 +112,54 @@ class Live(Connection):
             self._speech.awaited = False
         return self.add(Item({"role": "user", "parts": [{"type": "input_audio"}]}, awaited=True))
 
-    def _response(self) -> Response:
+    def _current_response(self) -> Response:
         if self.open:
             return next(iter(self.open.values()))
         if self._has_audio and not self._has_message:
             self._speech = self._add_speech()
             self._speech.awaited = "inputAudioTranscription" in self._setup
-        response = self.begin(uuid.uuid4().hex, self._asked)
+        response = self.begin(uuid.uuid4().hex, self._asked_at)
         response.output[""] = self.add(Item({"role": "model", "parts": []}))
         response.awaits_usage = True
-        response.is_timed = self._asked is not None
-        self._has_audio = self._has_message = self._interrupted = False
-        self._asked = None
+        response.is_timed = self._asked_at is not None
+        self._has_audio = False
+        self._has_message = False
+        self._interrupted = False
+        self._asked_at = None
         return response
 
-    def _say(self, part: Json) -> None:
-        response = self._response()
+    def _add_output(self, part: Json) -> None:
+        response = self._current_response()
         response.end = time.time()  # the turn ends only when its audio has been played
         if not part.get("transcript") and not part.get("thought"):
             response.first_token = response.first_token or response.end
         item = response.output[""]
         parts = list(item.message["parts"])
         member = "transcript" if "transcript" in part else "text"
-        if parts and member in part and member in parts[-1] and part.get("thought") == parts[-1].get("thought"):
+        last = parts[-1] if parts else {}
+        continues_last = member in part and member in last and part.get("thought") == last.get("thought")
+        if continues_last:
             part = part | {member: parts.pop()[member] + part[member]}
         item.set({"role": "model", "parts": [*parts, part]})
 
-    def _count(self, usage: Json) -> None:
+    def _add_usage(self, usage: Json) -> None:
         uncounted = [response for response in self.waiting if response.awaits_usage]
-        if response := next(iter(self.open.values()), uncounted[-1] if uncounted else None):
+        if response := next(iter([*self.open.values(), *reversed(uncounted)]), None):
             response.fields["usage"] = usage
             response.awaits_usage = False
         else:  # the model has listened, and said nothing
             self.bill(model=self.request()["model"], input=[], output="", usage=usage)
 
     def _complete_turn(self, content: Json) -> None:
-        if self.open and self._speech and not self._has_message and "transcript" in self._speech.message["parts"][0]:
+        answers_speech = self.open and not self._has_message
+        if answers_speech and self._speech and "transcript" in self._speech.message["parts"][0]:
             self._speech.awaited = False
         self._end_response()
         if content.get("interactionStatus") == "IN_PROGRESS":  # the model goes on by itself
-            self._ask()
+            self._note_request()
 
     def _end_response(self) -> None:
         for name, response in list(self.open.items()):
             calls_tool = any("functionCall" in part for part in response.output[""].message["parts"])
-            self.finish(name, "cancelled" if self._interrupted else "tool_calls" if calls_tool else "stop")
+            reason = "tool_calls" if calls_tool else "stop"
+            self.finish(name, "cancelled" if self._interrupted else reason)

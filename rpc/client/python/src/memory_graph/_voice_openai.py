@@ -2,7 +2,7 @@
 
 import time
 from collections import deque
-from typing import Any
+from typing import Any, NamedTuple
 
 from . import _scope
 from ._voice import Connection, Item, Response
@@ -11,6 +11,14 @@ from .types import Json
 _SETTINGS = ("model", "instructions", "tools", "tool_choice", "max_output_tokens", "reasoning")
 _MAX_REQUESTS = 100  # that the server has not yet answered
 _INCOMPLETE = {"max_output_tokens": "length"}
+
+
+class _Request(NamedTuple):
+    """A `response.create` that the server has not yet answered."""
+
+    event_id: str | None
+    settings: Json
+    sent_at: float
 
 
 def _message(item: Json) -> Json:
@@ -28,7 +36,7 @@ class Realtime(Connection):
     def __init__(self, *args: Any) -> None:
         super().__init__(*args)
         self._session: Json = {}
-        self._requests: deque[tuple[Json, float]] = deque(maxlen=_MAX_REQUESTS)
+        self._requests: deque[_Request] = deque(maxlen=_MAX_REQUESTS)
 
     def request(self) -> Json | None:
         return None if self._session.get("type") == "transcription" else self._settings(self._session)
@@ -45,7 +53,7 @@ class Realtime(Connection):
 
     def on_sent(self, event: Json) -> None:
         if event.get("type") == "response.create":
-            self._requests.append((event, time.time()))
+            self._requests.append(_Request(event.get("event_id"), event.get("response") or {}, time.time()))
 
     def on_received(self, event: Json) -> None:
         match event.get("type"):
@@ -74,10 +82,11 @@ class Realtime(Connection):
         if item["id"] in self.items:
             return
         message = _message(item)
-        is_audio = any(p.get("type") == "input_audio" and "transcript" not in p for p in message.get("content") or [])
+        parts = message.get("content") or []
+        lacks_transcript = any(part.get("type") == "input_audio" and "transcript" not in part for part in parts)
         last = next(reversed(self.items), None)
-        self.add(Item(message, awaited=is_audio and bool(self._transcription())), item["id"])
-        if previous != last and (previous == "root" or previous in self.items):
+        self.add(Item(message, awaited=lacks_transcript and bool(self._transcription())), item["id"])
+        if previous != last and (previous == "root" or previous in self.items):  # it belongs before the end
             names = list(self.items)
             names.insert(0 if previous == "root" else names.index(previous) + 1, names.pop())
             self.items = {name: self.items[name] for name in names}
@@ -89,29 +98,32 @@ class Realtime(Connection):
             parts[index : index + 1] = [{"type": "input_audio", "transcript": event["transcript"]}]
             item.set(item.message | {"content": parts})
             item.awaited = False
-        # Where the model responds, the words are the user's message in that call.
+        # If the connection gives responses, the transcript is already stored as the input of one.
         output = {"usage": event.get("usage"), "text": event["transcript"] if self.request() is None else None}
         if output := {name: value for name, value in output.items() if value}:
             model = (self._transcription() or {}).get("model")
             self.bill(operation="transcription", input={"model": model}, output=output)
 
     def _take_request(self, created: Json) -> tuple[Json, float | None]:
-        """Return the `response.create` that caused a response, and its time. The end of speech causes one too."""
-        for entry in self._requests:
-            asked = entry[0].get("response") or {}
-            is_elsewhere = asked.get("conversation") == "none" and created.get("conversation_id")
-            if not is_elsewhere and (asked.get("metadata") or None) == (created.get("metadata") or None):
-                self._requests.remove(entry)
-                return asked, entry[1]
+        """Return the settings and the time of a response's request. One that the end of speech caused has none."""
+        for request in self._requests:
+            asked = request.settings
+            has_other_conversation = asked.get("conversation") == "none" and created.get("conversation_id")
+            has_same_metadata = (asked.get("metadata") or None) == (created.get("metadata") or None)
+            if has_same_metadata and not has_other_conversation:
+                self._requests.remove(request)
+                return asked, request.sent_at
         return {}, None
 
     def _refused(self, error: Json) -> None:
         """Forget a request that gets no response, so that the next response does not take its settings."""
         is_of_response = error.get("code") == "conversation_already_has_active_response"
         is_of_response |= str(error.get("param")).startswith("response")
-        for entry in self._requests:
-            if entry[0].get("event_id") == error.get("event_id") if error.get("event_id") else is_of_response:
-                self._requests.remove(entry)
+        event_id = error.get("event_id")
+        for request in self._requests:
+            is_refused = request.event_id == event_id if event_id else is_of_response
+            if is_refused:
+                self._requests.remove(request)
                 return
 
     def _created(self, created: Json) -> Response:

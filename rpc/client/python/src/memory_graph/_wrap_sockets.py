@@ -40,7 +40,7 @@ def record(
 
 
 def _observe(socket: Any, connection: Connection) -> None:
-    """Iteration and the end of a `with` block use these three methods too."""
+    """Replace `send`, `recv` and `close`. Iteration and the end of a `with` block call them too."""
     send, recv, close = socket.send, socket.recv, socket.close
     closed = importlib.import_module("websockets.exceptions").ConnectionClosed
 
@@ -73,7 +73,8 @@ def _observe(socket: Any, connection: Connection) -> None:
         connection.close(socket.protocol.close_exc if socket.protocol.state.name == "CLOSED" else None)
         return close(*args, **kwargs)
 
-    socket.send, socket.close = sending, closing
+    socket.send = sending
+    socket.close = closing
     socket.recv = async_receiving if inspect.iscoroutinefunction(recv) else receiving
 
 
@@ -100,8 +101,8 @@ def openai_target(client: Any) -> Target | None:
 
 
 def _recording_connect(inner: Any) -> Any:
-    """The method also opens the socket of each reconnection."""
-    client_member = "_" + inner.__qualname__.partition(".")[0] + "__client"
+    """Wrap the method that opens the socket of a connection and of each reconnection."""
+    client_member = "_" + inner.__qualname__.partition(".")[0] + "__client"  # the mangled name of `__client`
 
     def connect(manager: Any, *args: Any, **kwargs: Any) -> Any:
         target = openai_target(getattr(manager, client_member, None))
