@@ -341,7 +341,7 @@ type ErasureRecord struct {
 	// The id of its node.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Its node type in lower case, such as `session`, `memory` or `dataset_item`. With `finish`, also `gap`: records that the
-	// erasure could not examine. A gap has the id `unmatched` or `search_skipped`, and can only be kept.
+	// erasure could not examine. A gap has the id `unmatched`, `unsearched` or `search_skipped`, and can only be kept.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	// `erase`, `clear` (a span loses its content) or `review` (the record stays, and is listed). With `finish`, also `keep`
 	// and `undecided`.
