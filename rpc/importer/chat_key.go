@@ -41,7 +41,7 @@ func preferredKey(chat *records.Chat) string {
 	return chat.ID
 }
 
-// translate returns a chat under its key.
+// translate chooses the key of a chat, and pairs its answers with the calls that are stored under that key.
 func (r *chatRecorder) translate(g sourcedGraph, found storedConversation) *translatedChat {
 	key := preferredKey(g.chat)
 	events := conversation.AsCalls(g.chat, key, g.Where)
@@ -61,7 +61,8 @@ func (r *chatRecorder) translate(g sourcedGraph, found storedConversation) *tran
 	return c
 }
 
-// chooseKey returns the key of the candidate that has the most of a chat and is its conversation, or else a key without one.
+// chooseKey returns the key of the candidate that is the same conversation and has the most answers of the chat. Without one,
+// it returns the preferred key, or a suffixed key if another conversation has that. isTaken says that the server knows of one.
 func (r *chatRecorder) chooseKey(chat *records.Chat, candidates []*translatedChat, isTaken bool) string {
 	key := preferredKey(chat)
 	isFree := r.run.stored != nil && len(candidates) == 0 && !isTaken
@@ -91,7 +92,8 @@ func (r *chatRecorder) chooseKey(chat *records.Chat, candidates []*translatedCha
 	return key
 }
 
-// withResults returns a suffixed key or, if that is taken by a run with other results of an answer's tools, another one.
+// withResults returns key unless it is taken, and otherwise adds the results of an answer's tools to the digest in its suffix.
+// Two runs of an agent on one task may have the same first exchange, and so the same suffix, and differ only in those results.
 func withResults(key, taken string, a *answer) string {
 	if key != taken {
 		return key
@@ -112,7 +114,8 @@ func (c *translatedChat) countPaired() (n int) {
 	return n
 }
 
-// isTakenInImport reports whether, without a server, an earlier chat of this import has the id of a chat as its key.
+// isTakenInImport reports whether, without a server, an earlier chat of this import has the id of a chat as its key. The first
+// chat with an id takes it, and its suffixed key is remembered to recognize that conversation again.
 func (r *chatRecorder) isTakenInImport(chat *records.Chat, suffixed string) bool {
 	if r.run.stored != nil || chat.HasOwnID {
 		return false
@@ -123,7 +126,8 @@ func (r *chatRecorder) isTakenInImport(chat *records.Chat, suffixed string) bool
 	return !r.keys.IDs[suffixed]
 }
 
-// keyOf returns the key that a session, which was found by the id of a chat, has or will take.
+// keyOf returns the key that a session, which was found by the id of a chat, has or will take. A masked key is rebuilt from
+// that id.
 func keyOf(chat *records.Chat, s *records.StoredSession) string {
 	key := s.Metadata[recorded.SessionKeyMetadata]
 	if key == "" || chat.ID == "" {
@@ -139,7 +143,9 @@ func keyOf(chat *records.Chat, s *records.StoredSession) string {
 	return chat.ID
 }
 
-// continues reports whether the stored sessions, which have no other user, are of the same conversation.
+// continues reports whether the stored sessions, which have no other user, are of the same conversation. The evidence is a
+// unique id, or a paired answer that is the first, was recorded live or is dated. Without that, the questions decide. A
+// greeting counts only if one side has no question, because many chats have the same one.
 func (c *translatedChat) continues() bool {
 	if c.chat.HasOwnID && c.key == c.chat.ID && !records.IsCounter(c.key) {
 		return true

@@ -37,7 +37,7 @@ type chatRecorder struct {
 	ctx context.Context
 	run *importRun
 
-	// queue waits for its lookup. bytes is its size, and queuedIDs has the ids of its conversations.
+	// queue has the chats that await their lookup. bytes is their size, and queuedIDs has their conversation ids.
 	queue     []sourcedGraph
 	bytes     int
 	queuedIDs map[string]bool

@@ -24,7 +24,7 @@ import (
 type earlierChat struct {
 	storedMessages
 	of *translatedChat
-	// has are the answers of the chat that are stored, of all its answers.
+	// has maps each answer that is stored to its response. answers counts all answers of the chat.
 	has     map[*answer]*records.NodeFacts
 	answers int
 }
@@ -52,10 +52,11 @@ func compareWithEarlier(c *translatedChat, m storedMessages) earlierChat {
 	return e
 }
 
-// isEarlier reports whether an answer may be a response of an earlier release.
+// isEarlier reports whether an answer may be a response of an earlier release. Tokens count only if the text is archived.
 func (a *answer) isEarlier(n *records.NodeFacts) bool {
 	textFits := n.Evicted || sameText(a.Turn.Response.Content, n.Text)
-	timeFits := !a.hasOwnTime || !n.Dated || isTimeOf(n, a.Time.AsTime(), a.offset) || !n.Evicted && n.ID == a.Turn.Response.Id
+	hasSameID := !n.Evicted && n.ID == a.Turn.Response.Id
+	timeFits := !a.hasOwnTime || !n.Dated || isTimeOf(n, a.Time.AsTime(), a.offset) || hasSameID
 	tokensFit := dedup.TokensAgree(recorded.TopLevelTokens(a.Turn.Response), recorded.TopLevelTokens(n.Response))
 	return textFits && timeFits && !differ(a.Answer.Call.Model, n.Model) && (tokensFit || !n.Evicted)
 }
@@ -63,7 +64,8 @@ func (a *answer) isEarlier(n *records.NodeFacts) bool {
 // isOwn reports whether the first session has the id that the chat derives. Rows of a table derive it from the first of them.
 func (e earlierChat) isOwn() bool { return e.name == e.of.chat.Session.Id }
 
-// isSame reports whether the sessions are of the chat's conversation, and not only of one with the same id.
+// isSame reports whether the sessions are of the chat's conversation, and not only of one with the same id. Unless the derived
+// id shows that, it takes a dated answer in common, or the first answer if one side has all the answers of the other.
 func (e earlierChat) isSame() bool {
 	chat := e.of.chat
 	first := chat.FirstAnswer()
@@ -90,7 +92,8 @@ func (e earlierChat) isUnknown() bool {
 	return slices.ContainsFunc(e.sessions, func(s *records.StoredSession) bool { return s.Archived && len(s.Nodes) == 0 })
 }
 
-// hasAll reports whether all answers are stored although some differ, because they were edited or were read differently then.
+// hasAll reports whether the sessions count as complete even if some answers do not match. They were made of this chat and
+// have enough responses, so those answers were edited, or the earlier release read them differently.
 func (e earlierChat) hasAll() bool {
 	isSameText := !e.of.conversation.Excerpt && !e.of.chat.HasOwnID && e.of.chat.GrownTo == ""
 	return e.isOwn() && (e.sessions[0].Legacy || isSameText) && (len(e.responses) >= e.answers || e.isUnknown())

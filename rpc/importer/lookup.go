@@ -14,7 +14,7 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 )
 
-// maxIDKeys is the server's limit.
+// maxIDKeys is the most IdKeys that the server accepts for a conversation.
 const maxIDKeys = 16
 
 // A storedConversation is what the server has that may belong to one conversation. Without a server it is empty.
@@ -26,7 +26,7 @@ type storedConversation struct {
 
 func (c storedConversation) hasSessions() bool { return len(c.chats)+len(c.calls) > 0 }
 
-// lookUp returns an element for each graph. s may be nil.
+// lookUp returns what is stored of each chat of a batch, in order. s is nil without a server.
 func lookUp(s *records.StoredGraph, batch []sourcedGraph) ([]storedConversation, error) {
 	found := make([]storedConversation, len(batch))
 	if s == nil || len(batch) == 0 {
@@ -109,7 +109,7 @@ func idKeys(chat *records.Chat) []string {
 	return keys[:min(len(keys), maxIDKeys)]
 }
 
-// groupBy returns the sessions that have equal names, in the order of their first.
+// groupBy groups sessions by a name. The groups are in the order of their first sessions.
 func groupBy(sessions []*records.StoredSession, name func(*records.StoredSession) string) (groups []storedMessages) {
 	var names []string
 	for _, s := range sessions {

@@ -1,6 +1,8 @@
 package importer
 
-// This file decides which events of a chat add to the calls that are stored under its key.
+// This file decides which events of a chat add to the calls that are stored under its key. Say a chat was imported with two
+// answers. Now it has a third, and the result of a tool call of the second. The first is not sent. The second is sent with the id
+// of its stored response, which gets the result. The third is sent as a new call that follows it.
 
 import (
 	"cmp"
@@ -18,7 +20,8 @@ import (
 
 // leaveStoredCalls marks the events that add nothing, and makes the others name the calls that they complete.
 func (r *chatRecorder) leaveStoredCalls(c *translatedChat) {
-	var outdated string
+	var outdated string // a session that keeps other times than the file has
+	// Session metadata is sent only with an event, so one must be sent even if all are stored.
 	needsMetadata := c.addsToSession()
 	for _, a := range c.answers {
 		switch {
@@ -36,7 +39,8 @@ func (r *chatRecorder) leaveStoredCalls(c *translatedChat) {
 		}
 		c.followEarlierRows(a)
 		needsMetadata = needsMetadata && a.isStored
-		if a.previous != nil && a.previous.isStored && a.previous.call != nil && !a.previous.isStoredByID() {
+		followsUnsentCall := a.previous != nil && a.previous.isStored && a.previous.call != nil
+		if followsUnsentCall && !a.previous.isStoredByID() { // the server knows it only by its stored id
 			a.ChatCall().PreviousCallId = a.previous.call.id
 		}
 	}
@@ -63,7 +67,8 @@ func (c *translatedChat) followEarlierRows(a *answer) {
 	}
 	if lastQuestion(a.Input) == nil {
 		question := latest(c.stored.prompts)
-		if a.Turn == nil || question == nil || question.Time != c.stored.last || len(c.stored.below[question.ID]) > 0 || !isVerbatim(question) {
+		endsWithQuestion := question != nil && question.Time == c.stored.last && len(c.stored.below[question.ID]) == 0
+		if a.Turn == nil || !endsWithQuestion || !isVerbatim(question) {
 			return
 		}
 		a.Answer.Call.Input = conversation.Question(question.Text)
@@ -99,7 +104,9 @@ func (c *translatedChat) addMissingInputs() {
 		return t.Role == message.User && !texts[t.Prompt.Content] && !c.stored.hasPrompt(c.chat, t.Prompt)
 	}
 	for _, a := range c.answers {
-		if a.call == nil || a.call.isLive || a.call.Evicted || a.isStoredByID() && a.Time == nil || !slices.ContainsFunc(a.Input, isMissing) {
+		isImported := a.call != nil && !a.call.isLive && !a.call.Evicted
+		hasSameInput := isImported && a.isStoredByID() && a.Time == nil // the id of an undated answer depends on its input
+		if !isImported || hasSameInput || !slices.ContainsFunc(a.Input, isMissing) {
 			continue
 		}
 		call := a.Answer.Call
@@ -133,6 +140,7 @@ func (c *translatedChat) hasEnd(a *answer) bool {
 	return c.stored.sessions != nil
 }
 
+// isStoredByID reports whether the server can find the call of a paired answer by the answer's derived id.
 func (a *answer) isStoredByID() bool {
 	return stored.HasKey(a.call.Call, recorded.CallKey(a.Answer.Id, 0))
 }
@@ -140,7 +148,7 @@ func (a *answer) isStoredByID() bool {
 // referToCall marks an answer as stored, or makes it name its call. mustSend says that its session needs some event.
 func (a *answer) referToCall(mustSend bool) {
 	c := a.call
-	// The next answer can name a call by a derived id. Any other is sent, so that its call gets the id of this one.
+	// The next answer can refer to a call by a derived id. If the call has none, this answer is sent to give it one.
 	canBeNamed := a.isStoredByID() || !c.isLive && strings.HasPrefix(c.id, recorded.DerivedCallPrefix)
 	isOtherState := !a.isStoredByID() && !c.isLive && !a.agrees(c)
 	switch {

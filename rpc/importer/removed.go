@@ -1,6 +1,7 @@
 package importer
 
-// This file finds out from when on a conversation that was erased, deleted or has expired may be stored again.
+// This file keeps an import from bringing back what was erased, was deleted or has expired. Say Ada was erased on 3 May, and
+// tonight's export still has her chat. Only its messages after the erasure are stored. An undated one counts as earlier.
 
 import (
 	"context"
@@ -56,7 +57,7 @@ func withoutErased(events []records.Event, warnings []*pb.ImportWarning) (kept [
 			spans[w.SpanId] = true
 		}
 	}
-	call := int32(-1)
+	call := int32(-1) // a warning has the position among the calls, without the spans
 	for _, e := range events {
 		isRefused := e.Span != nil && spans[hex.EncodeToString(e.Span.SpanId)]
 		if e.Call != nil {
@@ -109,7 +110,8 @@ func (r *chatRecorder) withoutRemoved(g sourcedGraph, events []records.Event, re
 }
 
 // withoutExpired returns the events whose retention period has not ended, and reports the others. A period begins with the
-// import, so a nightly import of a whole history would otherwise bring each expired chat back.
+// import, so a nightly import of a whole history would otherwise bring each expired chat back. Unless the policy expires single
+// messages, one recent or undated message keeps the whole chat.
 func (r *chatRecorder) withoutExpired(g sourcedGraph, events []records.Event, result *pb.ImportConversationResult) []records.Event {
 	limit := stored.TimeOrZero(result.GetExpiredBefore())
 	hasExpired := func(at *timestamppb.Timestamp) bool { return at != nil && at.AsTime().Before(limit) }

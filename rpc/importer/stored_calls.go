@@ -1,7 +1,11 @@
 package importer
 
-// This file pairs the answers of a chat with the stored calls of its conversation. The server sees one answer at a time, and
-// so cannot choose among equal texts.
+// This file pairs the answers of a chat with the stored calls of its conversation. Say a chat answers "Done" at 10:00 and at
+// 10:02, and only the second call was recorded live. The server sees one answer at a time, and could give that call to the
+// first. Here each rule is tried on all answers before a weaker one, so an equal id or question wins over a close time.
+//
+// A call is "live" if the application recorded it, and otherwise was imported. A live call and the answer that the application
+// saved may differ in time, id and question, whereas two imports of one answer should agree.
 
 import (
 	"slices"
@@ -20,10 +24,12 @@ import (
 // A storedCall is the response of a call that was recorded live, or imported from a chat.
 type storedCall struct {
 	*records.NodeFacts
-	id, question   string
-	tools          []*records.NodeFacts
-	isLive, isUsed bool
-	// hasStatedTime is false if an import has dated the call.
+	id, question string
+	tools        []*records.NodeFacts
+	isLive       bool
+	// isUsed is set once an answer is paired with it.
+	isUsed bool
+	// hasStatedTime is false if the file had no time, so that the import supplied one.
 	hasStatedTime bool
 	// isLast is set for the newest response of its sessions.
 	isLast bool
@@ -38,7 +44,7 @@ type answer struct {
 	// hasOwnTime is false if its time is missing, or is only that of its chat.
 	hasOwnTime bool
 	previous   *answer
-	// candidates may have its id, its text or its question.
+	// candidates are the calls that may have its text or its question.
 	candidates [][]*storedCall
 	call       *storedCall
 	// isFollowed is set if another event continues it.
@@ -47,7 +53,8 @@ type answer struct {
 	isStored, isRefused bool
 }
 
-// An answer below minDistinctBytes, such as "OK", recurs. A live call without its question must be within shortAnswerDelay of it.
+// An answer shorter than minDistinctBytes, such as "OK", may recur. Unless the questions match too, it is paired with a live
+// call only within shortAnswerDelay.
 const (
 	minDistinctBytes = 32
 	shortAnswerDelay = 15 * time.Second
@@ -155,6 +162,7 @@ func (a *answer) find(fits func(*storedCall) bool) *storedCall {
 	return nil
 }
 
+// hasID reports whether a call has the derived id of the answer, or is live and has the id in the file and the same text.
 func (a *answer) hasID(c *storedCall) bool {
 	if c.id == a.Answer.Id {
 		return true
@@ -162,10 +170,11 @@ func (a *answer) hasID(c *storedCall) bool {
 	return c.isLive && c.id == a.Answer.Call.CallId && a.hasText(c)
 }
 
-// hasPlace reports whether a call answers the same question at the same time or, without times, after the same answers.
+// hasPlace reports whether a call is at the same point of the conversation. For a live call, that is the same question at about
+// the same time. For an imported call, it is the same time or, without times, that the previous answer, if any, is paired.
 func (a *answer) hasPlace(c *storedCall) bool {
 	switch {
-	case c.Evicted:
+	case c.Evicted: // it has no text to compare
 		return !c.isLive && a.bothDated(c) && isTimeOf(c.NodeFacts, a.Time.AsTime(), a.offset) && dedup.HasModel(c.Call, a.Answer.Call.Model)
 	case c.isLive:
 		isNear := !a.hasOwnTime || a.distance(c).Abs() <= dedup.MaxSaveDelay
@@ -198,7 +207,8 @@ func (a *answer) agrees(c *storedCall) bool {
 	if c.isLive {
 		return !dedup.IsClaimed(c.Call, stored.TimeOrZero(a.Time))
 	}
-	return a.hasTools(c) && len(a.Turn.Calls) <= len(c.tools) && !differ(a.question, c.question) && !differ(statedID(a.Answer.Call.CallId), statedID(c.id))
+	hasAllTools := len(a.Turn.Calls) <= len(c.tools) && a.hasTools(c)
+	return hasAllTools && !differ(a.question, c.question) && !differ(statedID(a.Answer.Call.CallId), statedID(c.id))
 }
 
 // statedID returns the id that a file gave an answer, or "".
@@ -216,6 +226,7 @@ func (a *answer) hasText(c *storedCall) bool {
 	return !c.Evicted && sameText(a.text, strings.TrimSpace(c.Text))
 }
 
+// hasQuestion allows a live prompt to have more than the question, as when a template has added context.
 func (a *answer) hasQuestion(c *storedCall) bool {
 	isInPrompt := c.isLive && strings.Contains(c.question, a.question)
 	return a.question != "" && (isInPrompt || sameText(a.question, c.question))
@@ -252,12 +263,16 @@ func (a *answer) hasOtherResult() bool {
 	return false
 }
 
-// isOtherStateOf reports whether one of the answer and a call was read while its log was being written. The texts alone do
-// not show that: "4" begins "42". hasGrown says that the file is known to extend the one that was imported.
+// isOtherStateOf reports whether the answer and an imported call are one message, of which one copy was read before it was
+// complete. The texts alone do not show that: "4" begins "42". So it also takes the same id, the same time or, without times,
+// another sign of growth. hasGrown says that the file is known to extend the one that was imported.
 func (a *answer) isOtherStateOf(c *storedCall, hasGrown bool) bool {
 	id := statedID(a.Answer.Call.CallId)
 	contradicts := differ(a.question, c.question) || differ(id, statedID(c.id)) || !dedup.HasModel(c.Call, a.Answer.Call.Model)
-	if c.isLive || c.Evicted || contradicts || !a.hasTools(c) || !a.extends(c) && !a.isCutFrom(c) {
+	if c.isLive || c.Evicted || contradicts || !a.hasTools(c) {
+		return false
+	}
+	if !a.extends(c) && !a.isCutFrom(c) {
 		return false
 	}
 	hasSameTime := a.Time != nil && a.distance(c) == 0

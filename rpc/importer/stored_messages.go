@@ -1,6 +1,7 @@
 package importer
 
 // This file compares the messages of a chat with stored ones, which may be masked, in chunks, or archived without their texts.
+// For example, "Write to ada@example.com" in a file is the same message as a stored "Write to [redacted]".
 
 import (
 	"slices"
@@ -28,7 +29,7 @@ func sameText(given, stored string) bool {
 
 // beginsWith reports whether a text begins with a stored one, which may be masked.
 func beginsWith(given, stored string) bool {
-	const anyRest = "[redacted]"
+	const anyRest = "[redacted]" // a placeholder matches any text
 	return strings.HasPrefix(given, stored) || mask.In(stored) && mask.Covers(stored+anyRest, given)
 }
 
@@ -101,14 +102,15 @@ func (m storedMessages) beginsLike(chat *records.Chat) bool {
 	return first != nil && len(m.prompts) > 0 && isPrompt(chat, first.Prompt, m.prompts[0])
 }
 
-// hasPrompt reports whether a user message of a chat is stored as often as the chat has it.
+// hasPrompt reports whether a user message of a chat is stored as often as the chat has it. A second "yes" is new if only
+// the first is stored.
 func (m storedMessages) hasPrompt(chat *records.Chat, p *pb.PromptNode) bool {
 	var match *records.NodeFacts
-	missing := 0
+	timesStored, timesInChat := 0, 0
 	for _, stored := range m.prompts {
 		if isPrompt(chat, p, stored) {
 			match = stored
-			missing--
+			timesStored++
 		}
 	}
 	if match == nil {
@@ -116,10 +118,10 @@ func (m storedMessages) hasPrompt(chat *records.Chat, p *pb.PromptNode) bool {
 	}
 	for _, t := range chat.Turns {
 		if t.Role == message.User && isPrompt(chat, t.Prompt, match) {
-			missing++
+			timesInChat++
 		}
 	}
-	return missing <= 0
+	return timesStored >= timesInChat
 }
 
 // isPrompt reports whether a user message of a chat may be a stored prompt. One without text is stored as its kinds of parts.

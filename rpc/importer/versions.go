@@ -1,6 +1,7 @@
 package importer
 
-// This file reports the chats that are stored twice, or without some of their values.
+// This file reports the chats that are stored twice, or without some of their values. Say a file has a stored question with an
+// edited answer. The importer cannot know which is right, so it keeps both, and a note names the session of the other.
 
 import (
 	"fmt"
@@ -61,7 +62,8 @@ func (notes *chatNotes) report(note func(Note)) {
 	}
 }
 
-// otherVersion returns a stored call that resembles a new answer of the chat, or nil.
+// otherVersion returns a stored call that resembles a new answer of the chat, or nil. It looks under the chat's key, and then
+// under the other keys of its id, where a paired call counts too. All of those pairings have the answers in the same order.
 func (c *translatedChat) otherVersion() *storedCall {
 	for _, under := range append([]*translatedChat{c}, c.others...) {
 		allNew := under.countPaired() == 0
@@ -86,7 +88,7 @@ func (c *translatedChat) otherVersion() *storedCall {
 // resembles reports whether a call may be another version of an answer. allNew says that no answer of its chat is paired with
 // the call's sessions, and isUnderKey that those have the key of the chat.
 func (a *answer) resembles(c *storedCall, allNew, isUnderKey bool) bool {
-	const maxZoneDistance = 26 * time.Hour
+	const maxZoneDistance = 26 * time.Hour // from UTC-12 to UTC+14
 	if !dedup.MaySameModel(c.Model, a.Answer.Call.Model) {
 		return false
 	}

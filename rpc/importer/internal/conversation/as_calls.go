@@ -1,6 +1,7 @@
 package conversation
 
-// This file translates the answers of a chat into calls. Each call has only the messages since the answer before it.
+// This file translates the answers of a chat into calls. Each call has only the messages since the answer before it, and the id
+// of that answer. So the chat Q1 A1 Q2 A2 Q3 becomes the call Q1 A1, the call Q2 A2 after A1, and the unanswered input Q3.
 
 import (
 	"cmp"
@@ -31,7 +32,7 @@ import (
 // A callChain translates one chat.
 type callChain struct {
 	*records.Chat
-	// key is the session key, and suffix makes a counter unique within it.
+	// key is the session key. suffix derives from it, and makes a message id such as "3" unique among sessions.
 	key, suffix string
 	settings    *pb.RecordCallRequest
 	// laterMetadata is the session metadata of the calls after the first.

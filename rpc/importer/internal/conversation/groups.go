@@ -133,6 +133,7 @@ func countBeforeInterleaving(groups []rowGroup) int {
 	return count
 }
 
+// groupBy splits rows by an id. Leading rows without one join the first id, and later ones stay with the row before.
 func groupBy(rows []row, idOf func(row) string) (groups []rowGroup) {
 	index, at := map[string]int{}, 0
 	for i, r := range rows {

@@ -29,7 +29,7 @@ type Chat struct {
 	Users []string
 	// GrownTo is the digest of the file, if the session has the identity of a shorter version of it.
 	GrownTo string
-	// Offsets are those of its file.
+	// Offsets has what --timezone subtracted from the times of its file.
 	Offsets Offsets
 	// opening is the last of the system messages that begin the chat. The later ones are Waiting for the next message.
 	opening    *Turn
@@ -98,7 +98,8 @@ func (c *Chat) OffsetOf(t *Turn) time.Duration {
 	return cmp.Or(c.Offsets.At(t.Response.Timestamp.AsTime()), c.Offsets.At(t.Prompt.Timestamp.AsTime()))
 }
 
-// newTurn returns a message with all its parts, unless the reader has only its text, or that was cut from a whole one.
+// newTurn returns the parsed message, with all its parts. If there is none of that role, or text is only a part of whole, it
+// returns a message with only the text.
 func newTurn(role message.Role, text, whole string, parsed message.Message) *Turn {
 	if parsed.Role != role || len(text) < len(whole) {
 		parsed = message.NewText(role, text)

@@ -16,7 +16,7 @@ type Failure struct {
 	Node  int64
 }
 
-// AddFailure keeps one failure of each step. That of the origin replaces another.
+// AddFailure keeps one failure of each step: the one at which the trace's failure began, or else the first.
 func (t *Trace) AddFailure(f Failure, isOrigin bool) {
 	if known := t.failureAt(f.Step); known == nil {
 		t.Failures = append(t.Failures, f)
@@ -37,7 +37,7 @@ func (t *Trace) failureAt(step *Factor) *Failure {
 // isTool is false for nil, which stands for all traces.
 func (f *Factor) isTool() bool { return f != nil && f.Kind == "tool" }
 
-// judging returns the row as it counts for a group: a tool has only its own failures, wherever the trace's began.
+// judging returns the row as it counts for a group: for a tool, it has failed if and only if that tool failed in the trace.
 func (r row) judging(group *Factor) row {
 	if group.isTool() {
 		r.value = indicator(r.failureAt(group) != nil)
