@@ -157,7 +157,7 @@ func moveSpan(d *txn.Draft, old *pb.Node, c *request.Prepared) (merge *routing.M
 	if routing.HasSessionKey(d, from, c) || !from.Rearrangeable() {
 		return nil
 	}
-	to, refusal := routing.RollOver(d, routing.ByKey(d, c.SessionKeys), c, from)
+	to, refusal := routing.RollOver(d, routing.OfKey(d, c), c, from)
 	if refusal != nil || to == nil || !to.Active {
 		return nil
 	}

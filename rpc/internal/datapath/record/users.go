@@ -92,7 +92,7 @@ func reassign(t *txn.Txn, amendment *request.Call) (moved bool, err error) {
 		if !routing.IsMisplaced(d, c) {
 			return
 		}
-		into := routing.ByKey(d, c.SessionKeys)
+		into := routing.OfKey(d, c)
 		if c.Keyless() {
 			into = routing.OfTrace(d, c)
 		}

@@ -218,7 +218,7 @@ func chooseSession(d *txn.Draft, req *pb.PutCheckpointsRequest) (*txn.Session, e
 		return session, routing.Annotate(d, session, &request.Notes{}, c, false)
 	}
 	if isNew {
-		session = routing.ByKey(d, c.SessionKeys)
+		session = routing.OfKey(d, c)
 	}
 	cannotBeMarked := session == nil || !session.Active || session.Held
 	switch s := session; {

@@ -17,7 +17,7 @@ import (
 // Named returns the latest session with the key or the id that a call names, or nil. An unknown id is an error.
 func Named(d *txn.Draft, c *request.Prepared) (*txn.Session, error) {
 	if c.SessionID == "" {
-		return ByKey(d, c.SessionKeys), nil
+		return OfKey(d, c), nil
 	}
 	id := strings.ToLower(c.SessionID)
 	s := latest(d, d.Session(id))

@@ -144,7 +144,7 @@ func Span(d *txn.Draft, notes *request.Notes, s *request.Span, c *request.Prepar
 	}
 	session = ofTrace
 	if s.SessionKey != "" && !HasSessionKey(d, ofTrace, c) {
-		own, err := RollOver(d, ByKey(d, c.SessionKeys), c, nil)
+		own, err := RollOver(d, OfKey(d, c), c, nil)
 		if err != nil {
 			return nil, err
 		}

@@ -1,0 +1,103 @@
+package routing
+
+// An imported chat has its file's id as its session key, and the file may be a data set or another program's export. If Bob's
+// application then uses the key "chat-17", his call must not make him the owner of a stranger's chat. So it begins a new
+// session with that key, unless it shows that it continues the chat. The chat's own file still continues the chat.
+
+import (
+	"slices"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
+	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
+)
+
+// OfKey returns the session with the key of a call that the call may be written to, or nil.
+func OfKey(d *txn.Draft, c *request.Prepared) *txn.Session {
+	newest := ByKey(d, c.SessionKeys)
+	switch {
+	case newest == nil:
+		return nil
+	case c.IsFromChat():
+		return sessionOfChat(d, c, newest)
+	case isImported(d.Node(newest.ID)) && bringsNewUser(d, c, newest) && hasOnlyChat(d, newest) && !continuesChat(d, c, newest):
+		return nil
+	}
+	return newest
+}
+
+func isImported(session *pb.Node) bool {
+	return session.GetSession().GetMetadata()[recorded.ImportFormatMetadata] != ""
+}
+
+// bringsNewUser reports whether a call names a user whom a session does not have.
+func bringsNewUser(d *txn.Draft, c *request.Prepared, s *txn.Session) bool {
+	if !d.HasNamedUser(s.ID) {
+		return c.NamesUser()
+	}
+	return !c.UserInMetadata && NamesOtherUser(d, s.ID, c) // a user in the metadata may be another name of the same one
+}
+
+// hasOnlyChat reports whether a session ends with the messages of an imported chat, and so no live call has continued it.
+func hasOnlyChat(d *txn.Draft, s *txn.Session) bool {
+	if s.Position == 0 {
+		return false
+	}
+	view := recorded.RemnantsOf(d)
+	answer, err := stored.First(stored.Walk(view, graph.Walk{Session: s.Position, Type: stored.ResponseType}))
+	if !d.OK(err) || answer != nil {
+		return recorded.IsFromChat(answer)
+	}
+	question, err := stored.First(stored.Walk(view, graph.Walk{Session: s.Position, Type: stored.PromptType}))
+	return d.OK(err) && question != nil
+}
+
+// continuesChat reports whether a call follows an answer of a session, or has one of its exchanges. A reply alone shows
+// nothing, because many chats have the same greeting.
+func continuesChat(d *txn.Draft, c *request.Prepared, s *txn.Session) bool {
+	if sessionOfPrevious(d, c) == s {
+		return true
+	}
+	var digests [][]byte
+	for _, turn := range c.Turns[max(0, len(c.Turns)-2*maxJoinReplies):] {
+		digests = append(digests, turn.Digest)
+	}
+	if c.OutputDigest != nil {
+		digests = append(digests, c.OutputDigest)
+	}
+	hadPrevious := false
+	return slices.ContainsFunc(digests, func(digest []byte) bool {
+		isStored := HasMessage(d, s, digest)
+		isExchange := hadPrevious && isStored
+		hadPrevious = isStored
+		return isExchange
+	})
+}
+
+// sessionOfPrevious returns the latest session of the conversation that has the previous call, or nil.
+func sessionOfPrevious(d *txn.Draft, c *request.Prepared) *txn.Session {
+	if c.PreviousCallID == "" {
+		return nil
+	}
+	return latest(d, d.Session(d.Newest(recorded.CallKey(c.PreviousCallID, 0)).GetSessionId()))
+}
+
+// sessionOfChat returns the newest session with the key of an imported answer, unless a user has begun that one beside the chat.
+func sessionOfChat(d *txn.Draft, c *request.Prepared, newest *txn.Session) *txn.Session {
+	isOfOtherUser := d.HasNamedUser(newest.ID) && (!c.NamesUser() || NamesOtherUser(d, newest.ID, c))
+	if !isOfOtherUser {
+		return newest
+	}
+	previous := sessionOfPrevious(d, c)
+	for n := range d.Lookup(c.SessionKeys[0], txn.MaxCandidates) {
+		s := latest(d, d.Session(n.Id))
+		mayHaveChat := previous == nil || previous == s
+		if mayHaveChat && isImported(n) && !Continues(d, newest, n.Id) {
+			return s
+		}
+	}
+	return newest
+}
