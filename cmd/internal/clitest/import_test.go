@@ -92,7 +92,7 @@ func TestOneUnreadableFileOfAFolder(t *testing.T) {
 		t.Errorf("strict: %v: %+v", err, r)
 	}
 	r = execute(t, "", "import", filepath.Join(dir, "b.json.gz"), "--address", f.api)
-	if r.code != exitFailed || !strings.Contains(r.err, "b.json.gz: ") || !strings.Contains(r.out, "as far as the server confirmed") {
+	if r.code != exitFailed || !strings.Contains(r.err, "b.json.gz: ") || !strings.HasSuffix(r.out, "0 records created, 0 already existed\n") {
 		t.Errorf("alone: %+v", r)
 	}
 }

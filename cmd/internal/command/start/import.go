@@ -176,10 +176,9 @@ func importOnce(ctx context.Context, c *cli.Call, paths []string, options import
 	if more := notes["note"] - MaxProblems; more > 0 && !c.Verbose {
 		fmt.Fprintf(c.Stderr, "note: %d more on credentials; --verbose lists all\n", more)
 	}
-	if _, isUnreadable := errors.AsType[importer.UnreadableError](err); isUnreadable { // nothing was sent
-		return err
-	}
-	shown := c.Out.ShowValue(summary, func() string { return importText(summary, first, options.DryRun, err == nil) })
+	_, sentNothing := errors.AsType[importer.UnreadableError](err)
+	isWhole := err == nil || sentNothing
+	shown := c.Out.ShowValue(summary, func() string { return importText(summary, first, options.DryRun, isWhole) })
 	if err != nil {
 		return errors.Join(err, shown)
 	}
