@@ -337,3 +337,17 @@ func TestVerifyRefusesAHoleThatNoSnapshotCovers(t *testing.T) {
 		t.Errorf("hole up to 3, snapshot at 3: got %d, %v, want 2 entries", n, err)
 	}
 }
+
+func TestAReadAfterCloseIsNoCorruption(t *testing.T) {
+	folder, _ := writtenFolder(t)
+	logs, stable, err := OpenBolt(folder, func(err error) { t.Errorf("a fault was reported: %v", err) })
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := errors.Join(logs.Close(), stable.Close()); err != nil {
+		t.Fatal(err)
+	}
+	if err := logs.GetLog(1, &raft.Log{}); err == nil || errors.Is(err, ErrDamaged) {
+		t.Errorf("got %v", err)
+	}
+}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/klauspost/compress/zstd"
+	berrors "go.etcd.io/bbolt/errors"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store/keyring"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
@@ -111,6 +112,8 @@ func (l *Logs) GetLog(index uint64, log *raft.Log) error {
 		return raft.ErrLogNotFound
 	case errors.Is(err, ErrDamaged):
 		return l.report(err)
+	case errors.Is(err, berrors.ErrDatabaseNotOpen): // a reader has outlived Close, which says nothing about the file
+		return l.named(what, err)
 	case err != nil:
 		// The inner store has a value at this index but could not decode it.
 		return l.report(fmt.Errorf("%s: %s: %v: %w", l.options.File, what, err, ErrDamaged))
