@@ -56,7 +56,8 @@ func compareWithEarlier(c *translatedChat, m storedMessages) earlierChat {
 func (a *answer) isEarlier(n *records.NodeFacts) bool {
 	textFits := n.Evicted || sameText(a.Turn.Response.Content, n.Text)
 	hasSameID := !n.Evicted && n.ID == a.Turn.Response.Id
-	timeFits := !a.hasOwnTime || !n.Dated || isTimeOf(n, a.Time.AsTime(), a.offset) || hasSameID
+	lacksTime := !a.hasOwnTime || !n.Dated
+	timeFits := lacksTime || isTimeOf(n, a.Time.AsTime(), a.offset) || hasSameID
 	tokensFit := dedup.TokensAgree(recorded.TopLevelTokens(a.Turn.Response), recorded.TopLevelTokens(n.Response))
 	return textFits && timeFits && !differ(a.Answer.Call.Model, n.Model) && (tokensFit || !n.Evicted)
 }

@@ -269,7 +269,8 @@ func (a *answer) hasOtherResult() bool {
 func (a *answer) isOtherStateOf(c *storedCall, hasGrown bool) bool {
 	id := statedID(a.Answer.Call.CallId)
 	contradicts := differ(a.question, c.question) || differ(id, statedID(c.id)) || !dedup.HasModel(c.Call, a.Answer.Call.Model)
-	if c.isLive || c.Evicted || contradicts || !a.hasTools(c) {
+	isComparable := !c.isLive && !c.Evicted
+	if !isComparable || contradicts || !a.hasTools(c) {
 		return false
 	}
 	if !a.extends(c) && !a.isCutFrom(c) {

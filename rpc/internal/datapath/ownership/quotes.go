@@ -284,7 +284,8 @@ func (q *quoteFinder) isQuote(found quote) bool {
 		}
 	}
 	rareInExchange, _, _ := q.count(found.exchange, found.moment)
-	return len(wholeMessages) > 1 || rareInExchange > 0 || found.isCertain || slices.ContainsFunc(found.files, isRare)
+	hasHerWords := len(wholeMessages) > 1 || rareInExchange > 0
+	return hasHerWords || found.isCertain || slices.ContainsFunc(found.files, isRare)
 }
 
 // decideQuotes drops the records that are no quotes any more, and the runs of the others.

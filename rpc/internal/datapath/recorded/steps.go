@@ -46,7 +46,8 @@ func (p *Prompts) findSteps(x *Exchange) map[string]bool {
 	isOneTurn := !isDialogue && (hasQuestion || w.isOfChat(w.Answer))
 	opening := w.opening(question, hasQuestion || isOneTurn)
 	hasOtherDialogue := w.keepDialogues(opening, isOneTurn && hasQuestion)
-	mayBeStray := question != "" && !hasQuestion && !isDialogue && !hasOtherDialogue
+	lacksQuestion := question != "" && !hasQuestion
+	mayBeStray := lacksQuestion && !isDialogue && !hasOtherDialogue
 	if !mayBeStray || !w.isStray(opening) {
 		w.keep(history)
 	} else if opening.Node != nil {

@@ -82,7 +82,8 @@ func (r *rule) hadWithdrawnText(sessionID string) bool {
 	had, known := r.exposed[sessionID]
 	if !known {
 		s := r.session(sessionID)
-		had = s.isPrivate || s.isShared || r.hasMarker(stored.ExposedKey(sessionID)) || r.beginsWithForgotten(sessionID)
+		isWithheld := s.isPrivate || s.isShared
+		had = isWithheld || r.hasMarker(stored.ExposedKey(sessionID)) || r.beginsWithForgotten(sessionID)
 		r.exposed[sessionID] = had
 	}
 	return had

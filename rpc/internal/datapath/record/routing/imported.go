@@ -23,10 +23,15 @@ func OfKey(d *txn.Draft, c *request.Prepared) *txn.Session {
 		return nil
 	case c.IsFromChat():
 		return sessionOfChat(d, c, newest)
-	case isImported(d.Node(newest.ID)) && bringsNewUser(d, c, newest) && hasOnlyChat(d, newest) && !continuesChat(d, c, newest):
+	case wouldClaimChat(d, c, newest) && !continuesChat(d, c, newest):
 		return nil
 	}
 	return newest
+}
+
+// wouldClaimChat reports whether a call would give a new user to a session that has only an imported chat.
+func wouldClaimChat(d *txn.Draft, c *request.Prepared, s *txn.Session) bool {
+	return isImported(d.Node(s.ID)) && bringsNewUser(d, c, s) && hasOnlyChat(d, s)
 }
 
 func isImported(session *pb.Node) bool {
