@@ -205,6 +205,51 @@ def test_a_tool_loop_keeps_its_block_and_the_next_turn_has_a_new_one(
         assert fact in [node["id"] for node in graph.provenance(response["id"])["nodes"]]
 
 
+THOUGHT = {"type": "thinking", "thinking": "Hm.", "signature": "s"}
+STEP = [
+    {"role": "assistant", "content": [THOUGHT, {"type": "tool_use", "id": "c1", "name": "weather", "input": {}}]},
+    user([{"type": "tool_result", "tool_use_id": "c1", "content": "Rain."}]),
+]
+
+
+def take_step(client: Any, number: int) -> str:
+    """Make a call of an Anthropic tool loop, and return the request that the model got."""
+    reply = client.messages.create(model="m", max_tokens=9, messages=[user("Hi"), *STEP * number])
+    if asyncio.iscoroutine(reply):
+        asyncio.run(reply)
+    return json.dumps(seen[-1])
+
+
+@both
+@pytest.mark.parametrize("withdrawal", ["deletion", "erasure"])
+def test_a_tool_loop_loses_a_withdrawn_memory(
+    withdrawal: str, aio: bool, assistant: str, graph: Client, key: str, fact: str
+) -> None:
+    graph.put_memory("Owns a kayak", user=key)
+    with session(key, metadata={"user_id": key}):
+        sent = [take_step(remembering(sdk("anthropic", assistant, aio), graph), number) for number in (0, 1)]
+        assert memory_graph.flush(120)
+        if withdrawal == "deletion":
+            graph.delete_memory(fact)
+        else:
+            graph.erase(user=key)
+        sent += [take_step(remembering(sdk("anthropic", assistant, aio), graph), number) for number in (2, 3)]
+    assert [FACT in request for request in sent] == [True, True, False, False]
+    assert ["kayak" in request for request in sent[2:]] == [withdrawal == "deletion"] * 2
+    assert [request.count('"signature"') for request in sent] == [0, 1, 0, 1]
+
+
+def test_a_tool_loop_keeps_its_block_if_the_check_fails(
+    assistant: str, url: str, key: str, fact: str, caplog: Any
+) -> None:
+    with servers.proxy(url, lambda reply: b"restrictions" in reply) as address:
+        recorder = Recorder(Client(address, timeout=120), max_calls=0)
+        with session(key, metadata={"user_id": key}):
+            take_step(remembering(sdk("anthropic", assistant), recorder), 0)
+            sent = take_step(wrap(sdk("anthropic", assistant), recorder, memory=True, memory_timeout=0.05), 1)
+    assert FACT in sent and "without checking" in caplog.text
+
+
 def test_a_replay_and_a_dataset_item_have_the_message_as_it_was_sent(
     listening: str, graph: Client, key: str, fact: str
 ) -> None:

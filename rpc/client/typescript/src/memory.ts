@@ -11,6 +11,8 @@ const blockIdleMs = 600_000;
 const maxResponses = 5000;
 const maxQueryChars = 8000;
 const maxEarlierMessages = 2;
+/** The reasons of CheckRecall for which a tool loop gives up its block. A superseded fact may still be shown. */
+const withdrawn: unknown[] = ["not_found", "out_of_scope", "withheld"];
 
 /** The fields of Recall that `wrap` takes as `memory`. */
 export interface MemoryOptions {
@@ -31,7 +33,10 @@ export interface Target {
 }
 
 /** A recalled block, and its items. */
-type Profile = Pick<Schemas["RecallResponse"], "text" | "items">;
+interface Profile extends Pick<Schemas["RecallResponse"], "text" | "items"> {
+  /** If it has replaced a block during a tool loop, the number of messages at that time. */
+  replacedAt?: number;
+}
 
 /** Each queue has its own, so no block is found under another cluster or tenant. */
 interface State {
@@ -74,18 +79,44 @@ export async function addMemory(target: Target, request: ModelRequest, init?: Re
     const earlier = turn.earlierTexts(maxEarlierMessages).map(queryOf);
     const optional = { recent_messages: true, omit_uuid_keys: true, earlier_messages: earlier.length > 0 ? earlier : undefined };
     const body = { ...target.memoryOptions, q: queryOf(turn.text), user, profile: true, ...scope, ...optional };
-    const block = kept ?? (await recall(target, body, init?.signal ?? undefined));
-    keep(target.queue, key, block);
-    if (!block.text) return undefined;
-    if (chain && block.items?.length) {
-      const items = await Promise.all(block.items.map((item) => sha256(JSON.stringify(item))));
-      if (items.every((item) => chain.items.includes(item))) return undefined;
-      chain.items = items;
+    const signal = init?.signal ?? undefined;
+    let block = kept ?? (await recall(target, body, signal));
+    if (kept && (await hasWithdrawnItem(target, kept, user, signal))) {
+      block = { ...(await recall(target, body, signal)), replacedAt: turn.messageCount };
     }
-    return turn.withBlock(block.text);
+    keep(target.queue, key, block);
+    const bodies = await addBlock(turn, block, chain);
+    if (!block.replacedAt) return bodies;
+    const { sent, recorded } = bodies ?? { sent: request.body, recorded: request.body };
+    return { sent: turn.withoutThinking(sent, block.replacedAt), recorded };
   } catch (error) {
     warnOfFailure(target.queue, error);
     return undefined;
+  }
+}
+
+/** Returns undefined if the block is empty, or the provider already has its items. */
+async function addBlock(turn: Turn, block: Profile, chain?: { items: string[] }): Promise<Bodies | undefined> {
+  if (!block.text) return undefined;
+  if (chain && block.items?.length) {
+    const items = await Promise.all(block.items.map((item) => sha256(JSON.stringify(item))));
+    if (items.every((item) => chain.items.includes(item))) return undefined;
+    chain.items = items;
+  }
+  return turn.withBlock(block.text);
+}
+
+/** Asks whether the block of a tool loop has an item that a model may no longer get. */
+async function hasWithdrawnItem(target: Target, block: Profile, user: string, signal?: AbortSignal): Promise<boolean> {
+  if (!block.items?.length) return false;
+  const { queue, memoryOptions, memoryTimeoutMs } = target;
+  const body = { node_ids: block.items.map(({ id }) => id!), user, namespace: memoryOptions?.namespace };
+  try {
+    const { restrictions = {} } = await queue.client.post("/v1/recall/check", { body, timeoutMs: memoryTimeoutMs, signal });
+    return Object.values(restrictions).some(({ reason }) => withdrawn.includes(reason));
+  } catch (error) {
+    if (!signal?.aborted) queue.warnRarely("check", `a tool loop keeps its memories without checking them: ${String(error)}`);
+    return false;
   }
 }
 

@@ -53,6 +53,10 @@ export class Turn {
     return this.text.trimEnd().endsWith(`</${blockName}>`);
   }
 
+  get messageCount(): number {
+    return this.messages.length;
+  }
+
   get isInToolLoop(): boolean {
     const resumesAnswer = Boolean(this.body.continuation_token);
     return resumesAnswer || this.messages.slice(this.index + 1).some(isToolResult);
@@ -70,6 +74,17 @@ export class Turn {
       sent: JSON.stringify(isString ? { ...this.body, input: extended.content } : this.#replace(extended)),
       recorded: JSON.stringify(this.#replace(message, { role: "system", name: blockName, content: block })),
     };
+  }
+
+  /** Removes the thinking from the first messages. Anthropic refuses it once the text before it has changed. */
+  withoutThinking(request: string, count: number): string {
+    if (this.api !== "anthropic") return request;
+    const body = object(JSON.parse(request));
+    const messages = objects(body.messages).map((message, index) => {
+      const content = objects(message.content).filter(({ type }) => type !== "thinking" && type !== "redacted_thinking");
+      return index < count && content.length > 0 ? { ...message, content } : message;
+    });
+    return JSON.stringify({ ...body, messages });
   }
 
   #replace(...messages: Json[]): Json {

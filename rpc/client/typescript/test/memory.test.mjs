@@ -172,6 +172,47 @@ for (const [name, talk] of Object.entries(talks)) {
   });
 }
 
+const withdrawals = {
+  deletion: () => graph.delete("/v1/memories/{id}", { path: { id: fact } }),
+  erasure: () => graph.erase({ user: key }),
+};
+const thought = { type: "thinking", thinking: "Hm.", signature: "s" };
+const step = [
+  { role: "assistant", content: [thought, { type: "tool_use", id: "c1", name: "look", input: {} }] },
+  user([{ type: "tool_result", tool_use_id: "c1", content: "Blue." }]),
+];
+const takeStep = (llm, number) => inSession(() => llm.messages.create({ ...message, messages: [user("Look!"), ...Array(number).fill(step).flat()] }));
+const countsOf = (word) => seen.map((request) => JSON.stringify(request).split(word).length - 1);
+
+for (const [name, withdraw] of Object.entries(withdrawals)) {
+  test(`a tool loop loses a memory at its ${name}`, async () => {
+    await look();
+    const llm = wrap(newAnthropic(), graph, memory);
+    for (const number of [0, 1]) await takeStep(llm, number);
+    assert.ok(await flush());
+    await withdraw();
+    for (const number of [2, 3]) await takeStep(llm, number);
+    assert.deepEqual(countsOf("bees"), [1, 1, 0, 0]);
+    assert.deepEqual(countsOf("kayak"), name === "deletion" ? [1, 1, 1, 1] : [1, 1, 0, 0]);
+    assert.deepEqual(countsOf("signature"), [0, 1, 0, 1]);
+  });
+}
+
+test("a tool loop keeps a block with a namespace and turns, also if its check fails", async (t) => {
+  const warnings = [];
+  await graph.post("/v1/calls", { body: { session_key: key + 2, session_metadata: { user_id: key }, input: "Look! A zither", output: "Yes." } });
+  await graph.post("/v1/memories", { body: { text: "Opens at nine", namespace: [key] } });
+  const recorder = new Recorder(graph, { warn: (text) => warnings.push(text) });
+  const llm = wrap(newAnthropic(), recorder, { ...memory, memory: { namespace: [key] } });
+  for (const number of [0, 1]) await takeStep(llm, number);
+  assert.ok(await flush());
+  const post = graph.post.bind(graph);
+  t.mock.method(graph, "post", (route, input) => (route === "/v1/recall/check" ? Promise.reject(new Error("down")) : post(route, input)));
+  await takeStep(llm, 2);
+  assert.deepEqual([countsOf("at nine"), countsOf("zither"), countsOf("signature")], [[1, 1, 1], [1, 1, 1], [0, 1, 2]]);
+  assert.match(warnings.join(), /without checking/);
+});
+
 test("a call in an Anthropic thread has the earlier messages and their block in its context", async () => {
   const { messages } = wrap(newAnthropic(), graph, memory).beta;
   const reply = await inSession(async () => {

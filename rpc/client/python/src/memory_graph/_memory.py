@@ -8,7 +8,7 @@ import weakref
 from collections import OrderedDict
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import islice
 from typing import Any
 
@@ -18,7 +18,7 @@ from ._capture import Capture
 from ._client import AsyncClient, Client
 from ._recorder import Recorder, log
 from ._retry import Request
-from ._turn import Api, Turn, previous_id
+from ._turn import Api, Turn, previous_id, without_thinking
 from .types import Json, MemoryOptions, Recall
 
 MAX_BLOCKS = 5000
@@ -26,6 +26,9 @@ BLOCK_IDLE_SECONDS = 600.0
 _MAX_RESPONSES = 5000
 _MAX_EARLIER_MESSAGES = 2
 _MAX_QUERY_CHARS = 8000
+# The reasons of CheckRecall for which a tool loop gives up its block. A superseded fact may still be shown.
+_WITHDRAWN = ("not_found", "out_of_scope", "withheld")
+_UNCHECKED = "a tool loop keeps its memories without checking them"
 _NO_USER = "no open session block names a user; use `with memory_graph.session(key, metadata={'user_id': ...})`"
 
 
@@ -42,10 +45,13 @@ def recall_options(given: Mapping[str, Any]) -> Json:
 
 @dataclass(frozen=True)
 class _Profile:
-    """A recalled block, and a hash of the id and text of each of its items."""
+    """A recalled block, a hash of the id and text of each of its items, and their ids."""
 
     text: str = ""
     items: frozenset[int] = frozenset()
+    ids: tuple[str, ...] = ()
+    # If it has replaced a block during a tool loop, the number of messages at that time.
+    replaced_at: int = 0
 
 
 class _State:
@@ -104,25 +110,43 @@ class _Lookup:
     key: bytes
     chain: _Chain
     block: _Profile | None
+    replaced_at: int = 0
+
+    def check(self) -> Request | None:
+        """Return the request that asks whether a model may still get the block of a tool loop."""
+        if self.block is None or not self.block.ids:
+            return None
+        scope = {name: self.request.body.get(name) for name in ("user", "namespace")}
+        return replace(self.request, path="/v1/recall/check", body={"node_ids": self.block.ids, **scope})
+
+    def accept_check(self, reply: Json) -> None:
+        if any(restriction["reason"] in _WITHDRAWN for restriction in reply["restrictions"].values()):
+            self.block = None
+            self.replaced_at = len(self.turn.messages)
 
     def accept(self, reply: Recall) -> None:
-        items = frozenset(hash((item["id"], item["text"])) for item in reply.get("items", ()))
-        self.block = _Profile(reply["text"], items)
+        items = reply.get("items", ())
+        hashes = frozenset(hash((item["id"], item["text"])) for item in items)
+        self.block = _Profile(reply["text"], hashes, tuple(item["id"] for item in items))
         for warning in reply["warnings"]:
             self.capture.target.recorder._warn("recall warning", "recalled with a warning: %s", warning)
 
     def finish(self) -> Json | None:
         """Return the request to send. The turn keeps its block, or its lack of one, for the rest of a tool loop."""
         block = self.block or _Profile()
+        if self.replaced_at:
+            block = replace(block, replaced_at=self.replaced_at)
         _state_of(self.capture.target.recorder).keep(self.key, block)
         exchange = self.capture.exchange
         exchange.start = time.time()
         is_in_chain = block.items and block.items <= self.chain.items
-        if not block.text or is_in_chain:
-            return None
-        sent, recorded = self.turn.with_block(block.text)
-        self.chain.items = block.items
-        exchange.request = _json.encode(recorded)
+        sent = None
+        if block.text and not is_in_chain:
+            sent, recorded = self.turn.with_block(block.text)
+            self.chain.items = block.items
+            exchange.request = _json.encode(recorded)
+        if block.replaced_at and self.turn.api == "anthropic":
+            return without_thinking(sent or self.turn.body, block.replaced_at)
         return sent
 
 
@@ -130,9 +154,13 @@ def add(capture: Capture, api: Api) -> Json | None:
     """Return the request of a call with the user's memories, or None if it is to be sent as it is."""
     with _without_failing(capture):
         if lookup := _begin(capture, api):
+            client = capture.target.recorder.client
+            with _without_failing(capture, _UNCHECKED):
+                if check := lookup.check():
+                    lookup.accept_check(client._send(check, Json))
             with _without_failing(capture):
                 if lookup.block is None:
-                    lookup.accept(capture.target.recorder.client._send(lookup.request, Recall))
+                    lookup.accept(client._send(lookup.request, Recall))
             return lookup.finish()
     return None
 
@@ -142,6 +170,10 @@ async def async_add(capture: Capture, api: Api) -> Json | None:
     with _without_failing(capture):
         if lookup := _begin(capture, api):
             client = _state_of(capture.target.recorder).async_client
+            with _without_failing(capture, _UNCHECKED):
+                if check := lookup.check():
+                    async with asyncio.timeout(check.max_timeout):
+                        lookup.accept_check(await client._send(check, Json))
             with _without_failing(capture):
                 if lookup.block is None:
                     async with asyncio.timeout(lookup.request.max_timeout):  # includes the wait for a connection
@@ -208,12 +240,12 @@ def _query(text: str) -> str:
 
 
 @contextmanager
-def _without_failing(capture: Capture) -> Iterator[None]:
+def _without_failing(capture: Capture, effect: str = "a call goes on without memory") -> Iterator[None]:
     try:
         yield
     except Exception as error:
         cause = f"no reply in {capture.target.memory_timeout} s" if isinstance(error, TimeoutError) else repr(error)
-        capture.target.recorder._warn("recall", "a call goes on without memory: %s", cause)
+        capture.target.recorder._warn(effect, "%s: %s", effect, cause)
     except BaseException:  # it was cancelled before anything was sent to the model
         capture.discard()
         raise

@@ -99,6 +99,16 @@ class Turn:
         return message | {"content": [*parts, {"cache_control": control} | last]}
 
 
+def without_thinking(body: Json, count: int) -> Json:
+    """Remove the thinking from the first messages. Anthropic refuses it once the text before it has changed."""
+    messages = list(body["messages"])
+    for index, message in enumerate(messages[:count]):
+        parts = [part for part in _parts(message) if part.get("type") not in ("thinking", "redacted_thinking")]
+        if 0 < len(parts) < len(_parts(message)):
+            messages[index] = message | {"content": parts}
+    return body | {"messages": messages}
+
+
 def is_content(items: list[Any]) -> bool:
     """Report whether a list has the parts of one message, which an interaction takes in place of steps."""
     return bool(items) and all(isinstance(item, dict) and item.get("type") in CONTENT_TYPES for item in items)
