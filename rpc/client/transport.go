@@ -61,7 +61,8 @@ func callMetadata(ctx context.Context) map[string]string {
 }
 
 // Transport returns an HTTP transport that records the model calls of OpenAI's, Anthropic's and Google's SDKs in the
-// background, and never waits for the cluster. It sends every request unchanged through base; nil is http.DefaultTransport.
+// background, and never waits for the cluster. It sends every request through base; nil is http.DefaultTransport.
+// Its only change is to ask OpenAI for the tokens of a chat stream, whose report it then removes from the response.
 //
 // All transports of a client share one bounded queue: see [Client.Flush] and [Client.Dropped].
 func (c *Client) Transport(base http.RoundTripper) http.RoundTripper {
@@ -112,6 +113,10 @@ func (t *recordingTransport) record(req *http.Request) (*http.Response, error) {
 	})
 	exchange.Request.Data = sent
 	c := &capture{ctx: ctx, recorder: t.recorder, start: start, exchange: exchange}
+	asking := modelcall.AskForUsage(req.URL, sent)
+	if asking != nil {
+		replaceBody(req, asking)
+	}
 	resp, err := t.base.RoundTrip(req)
 	switch {
 	case err != nil, resp == nil, resp.Body == nil:
@@ -120,8 +125,27 @@ func (t *recordingTransport) record(req *http.Request) (*http.Response, error) {
 		// The HTTP client repeats the request, and that one is recorded.
 	default:
 		c.observe(resp)
+		isReadable := resp.Header.Get("Content-Encoding") == ""
+		if asking != nil && resp.StatusCode == http.StatusOK && isReadable {
+			hideUsage(resp)
+		}
 	}
 	return resp, err
+}
+
+// replaceBody changes a copy of the application's request, and asks for a response that [hideUsage] can read.
+func replaceBody(req *http.Request, body []byte) {
+	req.Body = io.NopCloser(bytes.NewReader(body))
+	req.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
+	req.ContentLength = int64(len(body))
+	req.Header = req.Header.Clone()
+	req.Header.Del("Accept-Encoding") // net/http then decompresses the response itself
+}
+
+func hideUsage(resp *http.Response) {
+	resp.Body = readCloser{modelcall.HideUsage(resp.Body), resp.Body}
+	resp.ContentLength = -1
+	resp.Header.Del("Content-Length")
 }
 
 // copyBody reads the body of a request, and replaces it with one that has the same bytes and the same error. It cannot

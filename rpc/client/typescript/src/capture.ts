@@ -34,6 +34,8 @@ const hourMs = 3_600_000;
 export class Capture {
   status = 200;
   isEventStream = false;
+  /** The response has a report of its usage that the application did not ask for. */
+  hidesUsage = false;
   readonly #start = new Date();
   #end = this.#start;
   #chunks: Uint8Array[] = [];

@@ -1,6 +1,7 @@
 // Copies the response of a model call for its capture, and leaves it as it is for the SDK.
 import type { Capture } from "./capture.js";
 import { backgroundTimer } from "./runtime.js";
+import { hideUsage, type Read } from "./stream-usage.js";
 
 /** How long a body that the SDK has cancelled is still read. It does that to an error before it retries. */
 const drainMs = 1000;
@@ -64,9 +65,11 @@ async function next(reader: Reader, capture: Capture): Promise<Uint8Array | unde
 
 /** Reads no faster than the application, so that an abandoned stream is recorded as far as it was seen. */
 function copyOnDemand(reader: Reader, capture: Capture): ReadableStream<Uint8Array> {
+  const copy: Read = () => next(reader, capture);
+  const read = capture.hidesUsage ? hideUsage(copy) : copy;
   const source: UnderlyingDefaultSource<Uint8Array> = {
     async pull(controller) {
-      const chunk = await next(reader, capture);
+      const chunk = await read();
       if (chunk) controller.enqueue(chunk);
       else controller.close();
     },

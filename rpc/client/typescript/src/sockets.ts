@@ -4,6 +4,7 @@ import { credentialsOf } from "./credentials.js";
 import { parse } from "./json.js";
 import type { Target } from "./memory.js";
 import { type Call, currentFields } from "./session.js";
+import { markRecorded } from "./unrecorded.js";
 import type { Connection } from "./voice.js";
 import { Live } from "./voice-google.js";
 import { Realtime } from "./voice-openai.js";
@@ -70,6 +71,7 @@ export function recordRealtime(owner: RealtimeOwner, target: Target): void {
     connection = opened;
   };
   follow();
+  if (!owner.transport) markRecorded(emitter);
   emitter.on(owner.transport ? "connection_change" : "reconnected", follow);
   emitter.on(owner.transport ? "*" : "event", (event) => {
     follow();

@@ -11,6 +11,7 @@ import { active, Queue, type RecorderOptions } from "./queue.js";
 import { nodeProcess } from "./runtime.js";
 import { currentFields, type Labels, toFields, withoutPrompt } from "./session.js";
 import { type GoogleLive, isRealtime, recordLive, recordRealtime } from "./sockets.js";
+import { askForUsage } from "./stream-usage.js";
 import { observeWebSockets, unrecorded } from "./unrecorded.js";
 import { beginToolRuns, watchVercel } from "./vercel.js";
 
@@ -128,7 +129,7 @@ function recordingAnyRequest(inner: typeof fetch, target: Target): typeof fetch 
     if (method?.toUpperCase() !== "POST" || !matchCall(pathOf(input))) return record(input, init);
     const headers: Record<string, string> = {};
     new Headers(init?.headers ?? request?.headers).forEach((value, name) => (headers[name] = value));
-    delete headers["content-length"]; // a block changes it
+    delete headers["content-length"]; // the body may change
     const isForm = headers["content-type"]?.startsWith("multipart/"); // as text, its files would be corrupted
     const body = init?.body ?? (isForm ? undefined : await request?.clone().text());
     return record(input, { ...init, method, signal, headers, body });
@@ -205,7 +206,10 @@ function recording(original: typeof fetch, target: Target): typeof fetch {
     if (typeof init?.body !== "string") request.body = await fieldsOfForm(url, init, request.kind);
     const bodies = target.memoryTimeoutMs ? await addMemory(target, request, init) : undefined;
     const capture = new Capture(target.queue, bodies ? { ...request, body: bodies.recorded } : request);
-    const sent = bodies ? { ...init, body: bodies.sent } : init;
+    const asking = askForUsage(request.path, bodies?.sent ?? request.body);
+    capture.hidesUsage = asking !== undefined;
+    const body = asking ?? bodies?.sent;
+    const sent = body ? { ...init, body } : init;
     return await recordedFetch(capture, () => original(url, sent), start, init);
   };
   recordings.set(record, { original, queue: target.queue });
@@ -222,7 +226,9 @@ async function fieldsOfForm(url: RequestInfo | URL, init: RequestInit | undefine
   }
 }
 
-const warnOfWebSocket = (fetch: object): void => recordings.get(fetch)?.queue.warnUnrecorded("WebSocket calls");
+function warnOfWebSocket(fetch: object): void {
+  recordings.get(fetch)?.queue.warnUnrecorded("WebSocket calls, except on a Realtime connection that you pass to it");
+}
 
 // One recorder for each cluster, so that an application may wrap a client for each request.
 const byClient = new WeakMap<Client, Recorder>();

@@ -119,9 +119,30 @@ for (const Socket of [OpenAIRealtimeWS, OpenAIRealtimeWebSocket]) {
   }
 }
 
+for (const Socket of [OpenAIRealtimeWS, OpenAIRealtimeWebSocket]) {
+  test(`${Socket.name}: a connection of a wrapped client is logged unless it is wrapped too`, async (t) => {
+    const logged = [];
+    const own = new Recorder(graph, { warn: (line) => logged.push(line) });
+    const plain = new OpenAI({ apiKey: "mock", baseURL: await play(t, { steps: [{ server: { type: "info" } }] }, "") });
+    const client = wrap(plain.withOptions({}), own);
+    const talk = async (realtime) => {
+      const timersHaveRun = new Promise((resolve) => globalThis.setTimeout(resolve));
+      await Promise.all([eventsOf(realtime, "event").next(), timersHaveRun]);
+      realtime.close();
+    };
+    await talk(new Socket({ model: "m" }, plain));
+    await talk(wrap(new Socket({ model: "m" }, client), own));
+    await talk(wrap(await Socket.create(client, { model: "m" }), own));
+    assert.deepEqual(logged, []);
+    await talk(new Socket({ model: "m" }, client.withOptions({})));
+    assert.match(logged.join(), /except on a Realtime connection that you pass to it/);
+  });
+}
+
 test("a reconnection is recorded too, and a listener may close the connection at the end of a response", async (t) => {
   const key = randomUUID();
-  const client = new OpenAI({ apiKey: "mock", baseURL: await play(t, { ...conversation, drops: true }, key, false) });
+  const own = new Recorder(graph, { warn: (line) => warnings.push(line) });
+  const client = wrap(new OpenAI({ apiKey: "mock", baseURL: await play(t, { ...conversation, drops: true }, key, false) }), own);
   const realtime = wrap(new OpenAIRealtimeWS({ model: "m", reconnect: true, reconnectInitialDelay: 1 }, client), recorder, { sessionKey: key });
   let responses = 0;
   await new Promise((resolve) => realtime.on("error", () => {}).on("response.done", () => ++responses === 6 && resolve(realtime.close())));

@@ -5,7 +5,7 @@ import re
 import sys
 from typing import Any
 
-from . import _credentials, _json, _media, _memory, _wrap_sockets
+from . import _credentials, _json, _media, _memory, _stream_usage, _wrap_sockets
 from ._capture import Capture, Kind, Target
 from ._recorder import log
 from ._turn import Api
@@ -87,9 +87,10 @@ class _Recording:
             return self._inner.send(request, **options)
         if api := _memory_api(request, capture):
             request = _with_body(request, _memory.add(capture, api))
+        asking = _asking_for_usage(request)
         with capture:
-            response = self._inner.send(request, **options)
-        return _observe(response, capture)
+            response = self._inner.send(asking or request, **options)
+        return _observe(response, capture, hides_usage=asking is not None)
 
 
 class _AsyncRecording(_Recording):
@@ -98,9 +99,10 @@ class _AsyncRecording(_Recording):
             return await self._inner.send(request, **options)
         if api := _memory_api(request, capture):
             request = _with_body(request, await _memory.async_add(capture, api))
+        asking = _asking_for_usage(request)
         with capture:
-            response = await self._inner.send(request, **options)
-        return _observe(response, capture)
+            response = await self._inner.send(asking or request, **options)
+        return _observe(response, capture, hides_usage=asking is not None)
 
 
 def _memory_api(request: Any, capture: Capture) -> Api | None:
@@ -118,24 +120,37 @@ def _memory_api(request: Any, capture: Capture) -> Api | None:
 
 
 def _with_body(request: Any, body: Json | None) -> Any:
-    if body is None:
-        return request
+    return request if body is None else _with_content(request, _json.encode(body))
+
+
+def _asking_for_usage(request: Any) -> Any:
+    """Return a copy of a request that asks for the tokens of its stream, or None if it is to be sent as it is."""
+    content = _stream_usage.ask(request)
+    if content is None:
+        return None
+    asking = _with_content(request, content)
+    asking.headers["accept-encoding"] = "identity"  # so that the usage can be removed from iter_raw() too
+    return asking
+
+
+def _with_content(request: Any, content: bytes) -> Any:
     headers = request.headers.copy()
     headers.pop("content-length", None)
-    content = _json.encode(body)
     return type(request)(request.method, request.url, headers=headers, content=content, extensions=request.extensions)
 
 
-def _observe(response: Any, capture: Capture) -> Any:
-    """Copy the body as the SDK reads it: read(), iter_lines() and the rest all use iter_bytes()."""
+def _observe(response: Any, capture: Capture, *, hides_usage: bool) -> Any:
+    """Copy the body as the SDK reads it."""
     try:
         capture.exchange.status = response.status_code
         capture.exchange.is_event_stream = "event-stream" in response.headers.get("content-type", "")
         capture.keeps_only_tail = capture.exchange.kind == "speech" and response.is_success
         if response.is_closed:
             capture.complete(response.content)
+            if hides_usage:  # an event hook has read the stream
+                response._content = _stream_usage.hide_in_whole(response.content)
             return response
-        read, aread, close, aclose = response.iter_bytes, response.aiter_bytes, response.close, response.aclose
+        close, aclose = response.close, response.aclose
 
         def closing() -> None:
             capture.closed()
@@ -147,9 +162,38 @@ def _observe(response: Any, capture: Capture) -> Any:
             capture.closed()
             await aclose()
 
-        response.iter_bytes = lambda *args, **kwargs: capture.tee(read(*args, **kwargs), bytes)
-        response.aiter_bytes = lambda *args, **kwargs: capture.atee(aread(*args, **kwargs), bytes)
+        if hides_usage:
+            _copy_and_hide_usage(response, capture)
+        else:
+            _copy(response, capture)
         response.close, response.aclose = closing, aclosing
     except Exception as error:
         capture.finish(error)
     return response
+
+
+def _copy(response: Any, capture: Capture) -> None:
+    """read(), iter_lines() and the rest all use iter_bytes()."""
+    read, aread = response.iter_bytes, response.aiter_bytes
+    response.iter_bytes = lambda *args, **kwargs: capture.tee(read(*args, **kwargs), bytes)
+    response.aiter_bytes = lambda *args, **kwargs: capture.atee(aread(*args, **kwargs), bytes)
+
+
+def _copy_and_hide_usage(response: Any, capture: Capture) -> None:
+    """An application may also read iter_raw(), which is text unless a proxy has compressed it."""
+
+    def replace(name: str, hide: Any, tee: Any) -> None:
+        original = getattr(response, name)
+
+        def read(chunk_size: int | None = None) -> Any:
+            for raw in ("iter_raw", "aiter_raw"):  # iter_bytes() may use it, and would then copy the body twice
+                vars(response).pop(raw, None)
+            return hide(tee(original(chunk_size), bytes))
+
+        setattr(response, name, read)
+
+    replace("iter_bytes", _stream_usage.hide, capture.tee)
+    replace("aiter_bytes", _stream_usage.ahide, capture.atee)
+    if "content-encoding" not in response.headers:
+        replace("iter_raw", _stream_usage.hide, capture.tee)
+        replace("aiter_raw", _stream_usage.ahide, capture.atee)
