@@ -220,6 +220,16 @@ def take_step(client: Any, number: int) -> str:
     return json.dumps(seen[-1])
 
 
+def test_claude_gets_only_the_thinking_of_the_current_turn(assistant: str, graph: Client, key: str, fact: str) -> None:
+    answer = {"role": "assistant", "content": [THOUGHT, {"type": "text", "text": "Rain."}]}
+    messages = [user("Hi"), *STEP, answer, user("Again"), *STEP]
+    with session(key, metadata={"user_id": key}):
+        remembering(sdk("anthropic", assistant), graph).messages.create(model="m", max_tokens=9, messages=messages)
+    answers = [message["content"] for message in seen[-1]["messages"] if message["role"] == "assistant"]
+    assert [[part["type"] for part in parts] for parts in answers] == [["tool_use"], ["text"], ["thinking", "tool_use"]]
+    assert FACT in json.dumps(seen[-1])
+
+
 @both
 @pytest.mark.parametrize("withdrawal", ["deletion", "erasure"])
 def test_a_tool_loop_loses_a_withdrawn_memory(

@@ -86,9 +86,9 @@ export async function addMemory(target: Target, request: ModelRequest, init?: Re
     }
     keep(target.queue, key, block);
     const bodies = await addBlock(turn, block, chain);
-    if (!block.replacedAt) return bodies;
     const { sent, recorded } = bodies ?? { sent: request.body, recorded: request.body };
-    return { sent: turn.withoutThinking(sent, block.replacedAt), recorded };
+    const cleared = turn.withoutStaleThinking(sent, block.replacedAt);
+    return cleared ? { sent: cleared, recorded } : bodies;
   } catch (error) {
     warnOfFailure(target.queue, error);
     return undefined;

@@ -76,13 +76,18 @@ export class Turn {
     };
   }
 
-  /** Removes the thinking from the first messages. Anthropic refuses it once the text before it has changed. */
-  withoutThinking(request: string, count: number): string {
-    if (this.api !== "anthropic") return request;
+  /**
+   * Returns a request without the thinking that Anthropic would refuse because the text before it has changed, or undefined if it has none.
+   * That is the thinking of earlier turns, which are resent without their blocks, and the thinking from before a block was replaced.
+   */
+  withoutStaleThinking(request: string, replacedAt = 0): string | undefined {
+    const stale = Math.max(this.index, replacedAt);
+    const hasStaleThinking = this.api === "anthropic" && this.messages.slice(0, stale).some(({ content }) => objects(content).some(isThinking));
+    if (!hasStaleThinking) return undefined;
     const body = object(JSON.parse(request));
     const messages = objects(body.messages).map((message, index) => {
-      const content = objects(message.content).filter(({ type }) => type !== "thinking" && type !== "redacted_thinking");
-      return index < count && content.length > 0 ? { ...message, content } : message;
+      const content = objects(message.content).filter((part) => !isThinking(part));
+      return index < stale && content.length > 0 ? { ...message, content } : message;
     });
     return JSON.stringify({ ...body, messages });
   }
@@ -157,4 +162,8 @@ function isToolResult(message: Json): boolean {
   const isResultItem = type === "function_result" || (type.endsWith("_output") && type !== "model_output");
   if (message.role === "tool" || message.role === "function" || isResultItem) return true;
   return partsOf(message).some((part) => part.type === "tool_result" || part.functionResponse);
+}
+
+function isThinking({ type }: Json): boolean {
+  return type === "thinking" || type === "redacted_thinking";
 }

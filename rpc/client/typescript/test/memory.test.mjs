@@ -198,6 +198,15 @@ for (const [name, withdraw] of Object.entries(withdrawals)) {
   });
 }
 
+test("Claude gets the thinking of the current turn only, because earlier turns lack their blocks", async () => {
+  const answer = { role: "assistant", content: [thought, { type: "text", text: "Blue." }] };
+  const messages = [user("Look!"), ...step, answer, user("Again!"), ...step];
+  await inSession(() => wrap(newAnthropic(), graph, memory).messages.create({ ...message, messages }));
+  const answers = seen[0].messages.filter(({ role }) => role === "assistant");
+  assert.deepEqual(answers.map(({ content }) => content.map(({ type }) => type)), [["tool_use"], ["text"], ["thinking", "tool_use"]]);
+  assert.equal(messages[1].content[0], thought);
+});
+
 test("a tool loop keeps a block with a namespace and turns, also if its check fails", async (t) => {
   const warnings = [];
   await graph.post("/v1/calls", { body: { session_key: key + 2, session_metadata: { user_id: key }, input: "Look! A zither", output: "Yes." } });

@@ -145,9 +145,11 @@ class _Lookup:
             sent, recorded = self.turn.with_block(block.text)
             self.chain.items = block.items
             exchange.request = _json.encode(recorded)
-        if block.replaced_at and self.turn.api == "anthropic":
-            return without_thinking(sent or self.turn.body, block.replaced_at)
-        return sent
+        if self.turn.api != "anthropic":
+            return sent
+        # Earlier turns are resent without their blocks, so the text before their thinking has changed too.
+        stale = max(self.turn.index, block.replaced_at)
+        return without_thinking(sent or self.turn.body, stale) or sent
 
 
 def add(capture: Capture, api: Api) -> Json | None:

@@ -99,14 +99,17 @@ class Turn:
         return message | {"content": [*parts, {"cache_control": control} | last]}
 
 
-def without_thinking(body: Json, count: int) -> Json:
-    """Remove the thinking from the first messages. Anthropic refuses it once the text before it has changed."""
+def without_thinking(body: Json, count: int) -> Json | None:
+    """Remove the thinking from the first messages, or return None if they have none.
+
+    Anthropic refuses thinking once the text before it has changed.
+    """
     messages = list(body["messages"])
     for index, message in enumerate(messages[:count]):
         parts = [part for part in _parts(message) if part.get("type") not in ("thinking", "redacted_thinking")]
         if 0 < len(parts) < len(_parts(message)):
             messages[index] = message | {"content": parts}
-    return body | {"messages": messages}
+    return None if messages == body["messages"] else body | {"messages": messages}
 
 
 def is_content(items: list[Any]) -> bool:
