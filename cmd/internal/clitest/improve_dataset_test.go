@@ -66,6 +66,36 @@ func TestDataset(t *testing.T) {
 	run("", "dataset delete d", "deleted dataset d")
 }
 
+func TestAChatFileBringsBackNoErasedItem(t *testing.T) {
+	s := startDev(t, on(t.TempDir())...)
+	run := func(input string, args ...string) {
+		t.Helper()
+		if r := execute(t, input, append(args, "--address", s.api)...); r.code != exitOK {
+			t.Fatalf("%s: %+v", args, r)
+		}
+	}
+	run(`{"session_metadata": {"user_id": "ada"}, "input": "<walnut>", "output": "x"}
+{"session_metadata": {"user_id": "bob"}, "input": "pear", "output": "y"}`, "record")
+	run(`{"id": "text", "input": "walnut cake", "expected_output": "first", "user_id": "ada"}
+{"input": {"nut": "walnut"}, "expected_output": {"count": 1}, "user_id": "ada"}
+{"input": [{"role": "user", "content": "walnut"}, {"role": "assistant", "content": "Which?"}], "user_id": "ada"}`, "dataset", "import", "d", "-")
+	s.must(t, "dataset", "collect", "d", "--expect-answers")
+	file := s.must(t, "dataset", "export", "d", "--format", "chat")
+	run(`{"id": "text", "expected_output": "edited after the export"}`, "dataset", "import", "d", "-")
+	s.must(t, "erase", "--user", "ada")
+
+	r := execute(t, file, "dataset", "import", "again", "-", "--address", s.api)
+	wantAll(t, r.err, "left out 4 of 5 rows")
+	if left := s.must(t, "dataset", "export", "again"); strings.Contains(left, "walnut") || !strings.Contains(left, "pear") {
+		t.Errorf("the file brought back:\n%s", left)
+	}
+	run(`{"messages": [{"role": "user", "content": "walnut cake"}, {"role": "assistant", "content": "another answer"}]}
+{"messages": [{"role": "user", "content": "walnut cake"}, {"role": "assistant", "content": "first"}], "user_id": "bob"}`, "dataset", "import", "others", "-")
+	wantAll(t, s.must(t, "dataset", "export", "others"), "another answer", "bob")
+	run(file, "dataset", "import", "again", "-", "--include-erased")
+	wantAll(t, s.must(t, "dataset", "export", "again"), "<walnut>")
+}
+
 func TestImportedDatasetItemsAreErasedWithTheirSources(t *testing.T) {
 	s := startDev(t, on(t.TempDir())...)
 	run := func(input, args, wantOut, wantErr string) string {

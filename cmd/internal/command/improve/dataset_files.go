@@ -86,7 +86,7 @@ func newDatasetExportCommand(p *cli.Program) *cobra.Command {
 expected_output, metadata, variables and source, so an erasure finds what is imported from it.
 
 The format chat is for fine-tuning. A line has the "messages" and "tools" that the model saw, with the expected output
-as the last message. It names no source, so an erasure misses an item that is imported from it.
+as the last message. It names no source, so a later erasure may miss its imported item.
 
 The format xlsx is a sheet to edit and import again. It holds 32 MiB of items in 1,000,000 cells, each of at most 32,767
 characters. A longer input is left out, and an import keeps the stored one. A dataset that exceeds another limit is refused.`,

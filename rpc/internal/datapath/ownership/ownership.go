@@ -266,7 +266,7 @@ func Find(st *txn.Snapshot, s Subject) (_ *Findings, err error) {
 	f.leftovers.list()
 	f.leftovers.listBesideHistories()
 	f.keepDocuments()
-	f.LateMarks = slices.Concat(f.LateMarks, f.nodeMarks, f.memoryMarks(), f.turnMarks)
+	f.LateMarks = slices.Concat(f.LateMarks, f.nodeMarks, f.contentMarks(), f.turnMarks)
 	f.linked = len(f.All)
 	return &f.Findings, f.err
 }

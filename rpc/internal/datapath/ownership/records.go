@@ -125,15 +125,22 @@ func (f *finder) hasOtherUser(sessionID string) bool {
 	return f.isOthers(sessionID) || f.session(sessionID).hasSeveralUsers
 }
 
-// memoryMarks returns the marks by which a file is recognized to have an erased memory, although it names no user. A
-// generated key is the memory's id, which has a mark already.
-func (f *finder) memoryMarks() (marks [][]byte) {
+// contentMarks returns the marks by which a file that names no user is recognized to have an erased memory, or a version of an
+// erased dataset item. A generated key is the memory's id, which has a mark already.
+func (f *finder) contentMarks() (marks [][]byte) {
 	for _, found := range f.All {
-		if found.Type != stored.MemoryType || found.Action != Erase {
+		if found.Action != Erase {
 			continue
 		}
-		if m := stored.Memory(f.node(found.ID).Node); m != nil && m.Key != found.ID {
-			marks = append(marks, recorded.MemoryMark(f.st.Digester(), m))
+		switch found.Type {
+		case stored.MemoryType:
+			if m := stored.Memory(f.node(found.ID).Node); m != nil && m.Key != found.ID {
+				marks = append(marks, recorded.MemoryMark(f.st.Digester(), m))
+			}
+		case stored.ItemType:
+			if item := f.node(found.ID).GetRecording().GetDatasetItem(); item.GetInput() != "" {
+				marks = append(marks, recorded.ChatMark(f.st.Digester(), item.Input, item.ExpectedOutput))
+			}
 		}
 	}
 	return marks

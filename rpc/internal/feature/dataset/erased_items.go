@@ -3,6 +3,7 @@ package dataset
 // This file keeps an import from bringing back the items that an erasure removed.
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -20,7 +21,7 @@ type Erasures interface {
 }
 
 // refuseErasedItem refuses an item whose source is gone, if an erasure names its id or its source. An item that is
-// stored with that source may still be updated. It also refuses a new item whose metadata names an erased subject, unless
+// stored with that source may still be updated. It also refuses a new item whose content has the mark of an erasure, unless
 // its source exists.
 func (s *Service) refuseErasedItem(r *reader, req *pb.DatasetItem) {
 	id := stored.ItemNodeID(req.Id)
@@ -29,8 +30,8 @@ func (s *Service) refuseErasedItem(r *reader, req *pb.DatasetItem) {
 	hasNewTrace := req.SourceTraceId != "" && req.SourceTraceId != graph.OriginOf(old).GetTraceId()
 	d := r.Draft()
 	defer func() { r.ok(d.Err) }()
-	namesSubject := old == nil && !lasting.Erased.At(d, r.subjectMarks(req)...).IsZero()
-	if !hasNewResponse && !hasNewTrace && !namesSubject {
+	isMarked := old == nil && !lasting.Erased.At(d, r.contentMarks(req)...).IsZero()
+	if !hasNewResponse && !hasNewTrace && !isMarked {
 		return
 	}
 	names := func(id string) bool {
@@ -42,7 +43,7 @@ func (s *Service) refuseErasedItem(r *reader, req *pb.DatasetItem) {
 	}
 	namesID := names(id)
 	namesTrace := names(req.SourceTraceId)
-	isNamed := namesSubject || namesID || namesTrace || names(req.SourceResponseId)
+	isNamed := isMarked || namesID || namesTrace || names(req.SourceResponseId)
 	// What is left of an erased trace belongs to other users, so it is no source for an erased id.
 	lostItsPart := namesID && namesTrace && req.SourceResponseId == ""
 	if lostItsPart || isNamed && !r.hasLiveSource(req) {
@@ -53,12 +54,24 @@ func (s *Service) refuseErasedItem(r *reader, req *pb.DatasetItem) {
 	}
 }
 
-// subjectMarks returns the marks of the subjects in the metadata of an item.
-func (r *reader) subjectMarks(req *pb.DatasetItem) (marks [][]byte) {
+// contentMarks returns the marks of the subjects in the metadata of an item, or that of its messages if it has nothing else.
+func (r *reader) contentMarks(req *pb.DatasetItem) (marks [][]byte) {
+	if isBareChat(req) {
+		return [][]byte{recorded.ChatMark(r.Digester(), req.Json.Input, req.Json.ExpectedOutput)}
+	}
 	for key, value := range subjectsIn(req.GetJson().GetMetadata()) {
 		marks = append(marks, recorded.SubjectMark(r.Digester(), key, value))
 	}
 	return marks
+}
+
+// isBareChat reports whether an item has messages, and no source or metadata that could show whose they are.
+func isBareChat(req *pb.DatasetItem) bool {
+	if req.SourceResponseId != "" || req.SourceTraceId != "" || req.GetJson().GetMetadata() != "" {
+		return false
+	}
+	var input struct{ Messages []struct{} }
+	return json.Unmarshal([]byte(req.GetJson().GetInput()), &input) == nil && len(input.Messages) > 0
 }
 
 // hasLiveSource reports whether the narrowest source that an item names exists: its call, its span or its trace.
