@@ -71,10 +71,18 @@ func TestAPersonsExportHasNoWordsOfOthers(t *testing.T) {
 		}
 		wantAll(t, r.out, "Is it raining?", id[1])
 		full := runWith(t, nil, []string{"export", "--address", s.api}, selection)
-		if full.code != exitOK || !strings.Contains(full.out, "When is lunch?") || !strings.Contains(full.err, id[1]+" has several users") {
+		if full.code != exitFailed || strings.Contains(full.out, "糖尿病") || !strings.Contains(full.err, id[0]) {
 			t.Errorf("the full export with %v: %+v", selection, full)
 		}
+		wantAll(t, full.out, "Is it raining?", id[1])
+		importText(t, startDev(t, on(t.TempDir(), "--in-memory")...).api, full.out)
 		wantAll(t, s.must(t, "export", "--format", "markdown", "--session", id[1]), "糖尿病")
+		wantAll(t, s.must(t, "export", "--session", id[1]), "When is lunch?", "糖尿病")
+	}
+	// The session's metadata is that of its first user.
+	his := runWith(t, nil, []string{"export", "--address", s.api}, []string{"--user", "bob"})
+	if his.code != exitFailed || strings.Contains(his.out, `"ada"`) || strings.Contains(his.out, "customer") {
+		t.Errorf("the export of the second user: %+v", his)
 	}
 }
 

@@ -94,8 +94,8 @@ func New(out io.Writer, spool Spool, title string) *Writer {
 	return w
 }
 
-// Add takes the next nodes, in the order of an export: each session is followed by its members. It leaves out the sessions
-// whose ids are in shared, with their members.
+// Add takes the next nodes, in the order of an export: each session is followed by its members. The sessions whose ids
+// are in shared have none, and are only named.
 func (w *Writer) Add(nodes []*pb.Node, shared []string) error {
 	for _, n := range nodes {
 		g := &w.group
@@ -105,7 +105,6 @@ func (w *Writer) Add(nodes []*pb.Node, shared []string) error {
 			w.writeGroup()
 			w.group = newGroup(n.GetSession())
 			w.group.isShared = slices.Contains(shared, n.Id)
-		case g.isShared:
 		case n.GetPrompt() != nil:
 			g.turns = append(g.turns, w.store(n))
 		case n.GetResponse() != nil:

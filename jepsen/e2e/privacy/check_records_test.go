@@ -96,10 +96,7 @@ func (t *tenant) checkStored() {
 }
 
 func (t *tenant) checkExport(p *person) {
-	nodes := filter(t.export(&pb.ExportRequest{User: p.name}), func(n node) bool {
-		c := t.chatWithID(n.SessionId)
-		return c == nil || !c.isShared() || !slices.Contains(c.people, p)
-	})
+	nodes := t.export(&pb.ExportRequest{User: p.name})
 	for _, n := range nodes {
 		for _, x := range filter(n.texts, func(x *text) bool { return x.owner != p }) {
 			t.fail(violation{check: herExport, what: "it has another person's " + string(x.kind), text: x, detail: n.String()})

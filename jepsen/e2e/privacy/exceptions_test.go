@@ -60,7 +60,7 @@ var exceptions = []exception{
 	},
 	{
 		name: "the copy of a message that was deleted before her erasure", check: isErased,
-		page: "privacy/erasure.md", reason: "It compares only the messages that are still stored.",
+		page: "privacy/erasure.md", reason: "a copy of a message that is no longer stored",
 		covers: func(v violation) bool {
 			isQuoted := slices.ContainsFunc(v.beside, func(x *text) bool {
 				return (x.kind == kindSideCall || x.kind == kindComment) && x.call != v.text.call

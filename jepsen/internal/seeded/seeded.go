@@ -58,7 +58,7 @@ func All() []Bug {
 		{ID: "S25", What: "a replaced or expired fact hides every answer that was given it", PrivacyCheck: "nothing hidden"},
 		{ID: "S26", What: "a score stays when its call is erased from a shared session", PrivacyCheck: "erased"},
 		{ID: "S27", What: "a finish without a decision erases the listed records that name no user", PrivacyCheck: "nobody else"},
-		{ID: "S28", What: "a user's export does not name the sessions that she shared", PrivacyCheck: "her export"},
+		{ID: "S28", What: "a user's export has the sessions that she shared", PrivacyCheck: "her export"},
 	}
 }
 

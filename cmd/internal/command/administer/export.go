@@ -47,7 +47,8 @@ from it. The export is a consistent snapshot, even while writes continue. Select
 and templates that they use.
 
 An archived session is exported without its contents, unless --include-archives restores it first. An export of a
---user, --subject or --session that lacks such contents is written, but exits with 1.
+--user, --subject or --session that lacks such contents is written, but exits with 1. So does that of a --user or
+--subject if it leaves out a session with several users, which it names.
 
 A file whose name ends in .gz is compressed. A file appears only when it is complete. Output to a pipe or a
 terminal is first buffered in a temporary file, so a slow reader cannot time out; TMPDIR needs space for the
@@ -56,7 +57,6 @@ whole export.
 --format markdown writes the conversations, memories and scores of a --user, --subject or --session as text that
 a person can read. It has no system prompts, tools, spans or calls of judges, and cannot be imported.
 With -o NAME.md, the photos, documents and audio of the messages are saved in a new directory, NAME-files.
-For a --user or --subject it leaves out each session with several users, names it, and exits with 1.
 
 --table writes one row for each call, trace, span or score, as Parquet, CSV or JSON Lines by the file extension. It
 takes the filters of the lists, such as --after and --model. An erasure does not reach exported files.`,
@@ -185,7 +185,7 @@ func Export(ctx context.Context, c *cli.Call, f ExportFlags) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(f.checkArchived(req, done), f.checkShared(done))
+	return errors.Join(f.checkArchived(req, done), checkShared(done))
 }
 
 // checkArchived fails for an export of a selection that lacks the contents of archived sessions.
@@ -201,9 +201,9 @@ func (f ExportFlags) checkArchived(req *pb.ExportRequest, done exportTotals) err
 	return nil
 }
 
-// checkShared fails for a transcript that has left out a shared session.
-func (f ExportFlags) checkShared(done exportTotals) error {
-	if f.format != formatMarkdown || len(done.shared) == 0 {
+// checkShared fails for an export that has left out a shared session.
+func checkShared(done exportTotals) error {
+	if len(done.shared) == 0 {
 		return nil
 	}
 	return fmt.Errorf("the export lacks %s with several users: read each with `memory-graph session show SESSION`, and add the person's own messages",
@@ -327,9 +327,6 @@ func exportTo(ctx context.Context, c *cli.Call, req *pb.ExportRequest, w io.Writ
 	if err := cmp.Or(err, out.Flush()); err != nil {
 		return done, fmt.Errorf("write the export: %w", err)
 	}
-	for _, id := range done.shared {
-		fmt.Fprintf(c.Stderr, "warning: session %s has several users, so the export has the words of others\n", id)
-	}
 	done.summary = plural.Count(done.Nodes, "node") + ", " + plural.Count(done.Edges, "edge")
 	return done, nil
 }
@@ -369,6 +366,9 @@ func receiveExport(
 			fmt.Fprintf(c.Stderr, "omitted: the contents of %s; restore one with `memory-graph archive restore SESSION`\n",
 				plural.Count(m.SessionsArchived, "archived session"))
 		}
+	}
+	for _, id := range done.shared {
+		fmt.Fprintf(c.Stderr, "omitted: session %s, because it has several users\n", id)
 	}
 	if done.Nodes == 0 && (subjectKey(req) != "" || req.UpdatedSince != nil) {
 		fmt.Fprintln(c.Stderr, "warning: no session matches; the export is empty")

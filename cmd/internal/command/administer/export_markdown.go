@@ -57,9 +57,6 @@ func (f ExportFlags) writeMarkdown(ctx context.Context, c *cli.Call, req *pb.Exp
 	if err := text.Close(); err != nil {
 		return done, fmt.Errorf("write the export: %w", err)
 	}
-	for _, id := range done.shared {
-		fmt.Fprintf(c.Stderr, "omitted: session %s, because it has several users\n", id)
-	}
 	if text.SessionsOmitted > 0 {
 		fmt.Fprintf(c.Stderr, "omitted: %s without messages; --format jsonl has spans and checkpoints too\n",
 			plural.Count(text.SessionsOmitted, "session"))

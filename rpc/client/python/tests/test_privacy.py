@@ -95,13 +95,16 @@ def test_a_missing_user_selects_nobody(selection: Any, call: Call, own: str) -> 
         call(own, "erase", **selection)
 
 
-def test_an_export_names_the_sessions_with_other_users(call: Call, own: str, key: str, caplog: Any) -> None:
+def test_an_export_leaves_out_the_sessions_with_other_users(call: Call, own: str, key: str) -> None:
     with Client(own) as graph:
         for user in (key, f"{key}-other"):
             fields = {"session_key": key, "session_metadata": {"user_id": user}, "input": user, "output": "A"}
             session_id = graph.request("POST", "/v1/calls", **fields)["session_id"]
-    assert call(own, "export", user=key)["shared_session_ids"] == [session_id]
-    assert session_id in caplog.text
+    with pytest.raises(memory_graph.FailedPrecondition, match=session_id):
+        call(own, "export", user=key)
+    accepted = call(own, "export", user=key, omit_shared=True)
+    assert accepted["shared_session_ids"] == [session_id]
+    assert f"{key}-other" not in str(accepted)
 
 
 def test_an_erasure_is_finished_only_with_a_decision(call: Call, own: str, key: str) -> None:

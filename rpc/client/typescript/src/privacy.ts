@@ -11,6 +11,8 @@ export interface ExportOptions extends Omit<CallOptions, "idempotencyKey"> {
   includeArchives?: boolean;
   /** Accepts archived sessions without their contents. */
   omitArchives?: boolean;
+  /** Accepts that the export of a user or a metadata value lacks the sessions with several users. */
+  omitShared?: boolean;
 }
 
 export interface Export {
@@ -19,7 +21,7 @@ export interface Export {
   sessions_archived: number;
   /** The sessions that were left out because their user is masked beyond comparison. */
   sessions_unmatched: number;
-  /** The sessions that have the words of other users too. */
+  /** The sessions whose contents were left out because they have several users. */
   shared_session_ids?: string[];
 }
 
@@ -38,7 +40,7 @@ const firstPauseMs = 50;
 const maxPauseMs = 1000;
 
 export async function exportSelected(send: Send, body: Schemas["ExportRequest"], options: ExportOptions): Promise<Export> {
-  const { includeArchives, omitArchives, ...call } = options;
+  const { includeArchives, omitArchives, omitShared, ...call } = options;
   // A missing user must not get everyone's data.
   if (!(body.user || body.metadata_key || body.session_ids?.length || body.session_keys?.length)) {
     throw new TypeError("export needs one of user, metadata_key, session_ids, session_keys");
@@ -53,8 +55,10 @@ export async function exportSelected(send: Send, body: Schemas["ExportRequest"],
     const remedy = includeArchives ? "repeat it" : "pass includeArchives, or accept it with omitArchives";
     throw new MemoryGraphError("FAILED_PRECONDITION", `the export is incomplete, because sessions are archived: ${remedy}`);
   }
-  if (result.shared_session_ids?.length) {
-    console.warn(`llm-memory-graph: the export has the words of other users, in the sessions ${result.shared_session_ids.join(", ")}`);
+  if (result.shared_session_ids?.length && !omitShared) {
+    const sessions = result.shared_session_ids.join(", ");
+    const remedy = "accept it with omitShared, and add the person's own messages from them";
+    throw new MemoryGraphError("FAILED_PRECONDITION", `the export lacks the sessions with several users, ${sessions}: ${remedy}`);
   }
   return result;
 }

@@ -57,14 +57,15 @@ test("an export does not silently lack archived sessions", async () => {
   assert.deepEqual(questions(await graph.export({ user: "old" }, { includeArchives: true })), ["old-0", "old-1"]);
 });
 
-test("an export names the sessions with other users", async (t) => {
-  const warn = t.mock.method(globalThis.console, "warn", () => {});
+test("an export leaves out the sessions with other users", async () => {
   let session_id;
   for (const user_id of ["sharer", "colleague"]) {
     ({ session_id } = await graph.post("/v1/calls", { body: { session_key: "channel", session_metadata: { user_id }, input: user_id, output: "A" } }));
   }
-  assert.deepEqual((await graph.export({ user: "sharer" })).shared_session_ids, [session_id]);
-  assert.match(warn.mock.calls[0].arguments[0], new RegExp(session_id));
+  await assert.rejects(graph.export({ user: "sharer" }), { status: "FAILED_PRECONDITION", message: new RegExp(session_id) });
+  const accepted = await graph.export({ user: "sharer" }, { omitShared: true });
+  assert.deepEqual(accepted.shared_session_ids, [session_id]);
+  assert.doesNotMatch(JSON.stringify(accepted), /colleague/);
 });
 
 test("an erasure is finished only with a decision", async () => {

@@ -112,9 +112,10 @@ type export struct {
 	// selects tests the standalone records of the export. It is nil if there are none.
 	selects func(*pb.Node) bool
 	// owned and subjectKeys are set for the export of a subject. A session with several values for one of those metadata
-	// keys is shared.
-	owned       *ownership.Findings
-	subjectKeys []string
+	// keys is in sharedSessions instead of chosen.
+	owned          *ownership.Findings
+	subjectKeys    []string
+	sharedSessions []graph.Position
 	// The next three are nil for an archive, which is verbatim.
 	subjects     *subject.Exporter
 	isSharedItem func(*pb.Node) (bool, error)
@@ -132,8 +133,13 @@ func (ex *export) choose(ids []string, fits func(graph.Position) (bool, error)) 
 		if err != nil || !fit {
 			return err
 		}
-		ex.chosen = append(ex.chosen, at)
-		return nil
+		isShared, err := ex.isSharedSession(at)
+		if isShared {
+			ex.sharedSessions = append(ex.sharedSessions, at)
+		} else {
+			ex.chosen = append(ex.chosen, at)
+		}
+		return err
 	}
 	for _, id := range ids {
 		_, rec, err := stored.GetSession(ex.view, id)
@@ -221,6 +227,9 @@ func (ex *export) run() error {
 		return ex.visit(all, func(at graph.Position) error { return ex.ownEdges(session, at) })
 	})
 	if err != nil {
+		return err
+	}
+	if err := ex.visit(ex.sharedSessions, ex.nameSharedSession); err != nil {
 		return err
 	}
 	if err := ex.parts(); err != nil {
@@ -412,10 +421,6 @@ func (ex *export) node(at graph.Position) error {
 	if err != nil || ex.withholds(n.GetId()) {
 		return err
 	}
-	isShared, err := ex.isSharedSession(n)
-	if err != nil {
-		return err
-	}
 	if verbatim := ex.subjects == nil; !verbatim {
 		if err := ex.describeSubjects(stored.Node{Node: n, Record: rec}); err != nil {
 			return err
@@ -424,6 +429,11 @@ func (ex *export) node(at graph.Position) error {
 			return err
 		}
 	}
+	return ex.addNode(n, at)
+}
+
+// addNode adds a node to the pending message, and counts it if it is an evicted session.
+func (ex *export) addNode(n *pb.Node, at graph.Position) error {
 	if n.GetSession().GetMetadata()[graph.ArchiveKey] != "" {
 		a, err := ex.view.Archive(at)
 		if err != nil {
@@ -437,9 +447,6 @@ func (ex *export) node(at graph.Position) error {
 		return err
 	}
 	ex.message.Nodes = append(ex.message.Nodes, n)
-	if isShared {
-		ex.message.SharedSessionIds = append(ex.message.SharedSessionIds, n.Id)
-	}
 	return nil
 }
 
@@ -474,27 +481,4 @@ func (ex *export) flush() error {
 	ex.message = &pb.ExportResponse{Revision: ex.revision}
 	ex.size = 0
 	return ex.send(full)
-}
-
-// standalone sends the memories and the other standalone records. An import does not need their sources first.
-func (ex *export) standalone() error {
-	if ex.selects == nil {
-		return nil
-	}
-	records := stored.OutsideSessions(ex.view, func(k *stored.Kind) bool { return k.Owner == stored.Standalone })
-	if ex.owned != nil {
-		records = ex.owned.Exported(stored.TypesOf(stored.Standalone)...)
-	}
-	for s, err := range records {
-		if err != nil {
-			return err
-		}
-		if s.Record.Session != 0 || !ex.selects(s.Node) {
-			continue
-		}
-		if err := ex.node(s.Record.Position); err != nil {
-			return err
-		}
-	}
-	return nil
 }

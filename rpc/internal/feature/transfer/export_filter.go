@@ -10,7 +10,6 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
-	"github.com/globalbusinessadvisors/llm-memory-graph/graph/seeded"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/ownership"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/selection"
@@ -141,15 +140,27 @@ func (ex *export) candidateSessions(visit func(graph.Position) error) error {
 	return nil
 }
 
-// isSharedSession reports whether a node is a session that the subject of the export shares with another.
-func (ex *export) isSharedSession(n *pb.Node) (bool, error) {
-	if seeded.SharedSessionIsNotNamed {
-		return false, nil
+// standalone sends the memories and the other standalone records. An import does not need their sources first.
+func (ex *export) standalone() error {
+	if ex.selects == nil {
+		return nil
 	}
-	if ex.owned == nil || n.GetSession() == nil {
-		return false, nil
+	records := stored.OutsideSessions(ex.view, func(k *stored.Kind) bool { return k.Owner == stored.Standalone })
+	if ex.owned != nil {
+		records = ex.owned.Exported(stored.TypesOf(stored.Standalone)...)
 	}
-	return ex.subjects.HasSeveralValues(ex.view, n, ex.subjectKeys)
+	for s, err := range records {
+		if err != nil {
+			return err
+		}
+		if s.Record.Session != 0 || !ex.selects(s.Node) {
+			continue
+		}
+		if err := ex.node(s.Record.Position); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // withholds reports whether a member of an exported session holds the content of other users.
@@ -190,12 +201,10 @@ func (ex *export) partOf(sessionID string, members []graph.Position) error {
 	if err != nil {
 		return err
 	}
-	n.GetSession().Metadata = stored.PrivateMarkOf(n.GetSession().Metadata)
-	n.Recording = &pb.Recording{KeyId: n.Recording.GetKeyId()}
-	if err := ex.reserve(n); err != nil {
+	stripSession(n)
+	if err := ex.addNode(n, rec.Position); err != nil {
 		return err
 	}
-	ex.message.Nodes = append(ex.message.Nodes, n)
 	if err := ex.visit(members, ex.node); err != nil {
 		return err
 	}

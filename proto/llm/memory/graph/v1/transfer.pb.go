@@ -999,7 +999,7 @@ type ExportResponse struct {
 	// is masked and cannot be compared. Some may belong to the subject.
 	SessionsUnmatched int64 `protobuf:"varint,6,opt,name=sessions_unmatched,json=sessionsUnmatched,proto3" json:"sessions_unmatched,omitempty"`
 	// In an export by user or metadata_key: the sessions among `nodes` that the subject shares with another user or
-	// subject. They have the words of both.
+	// subject. They lack their contents and metadata.
 	SharedSessionIds []string `protobuf:"bytes,7,rep,name=shared_session_ids,json=sharedSessionIds,proto3" json:"shared_session_ids,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache

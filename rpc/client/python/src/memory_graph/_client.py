@@ -164,14 +164,22 @@ class Client(_Base, BlockingCalls):
                 reply = self._send(step, Json)
 
     def export(
-        self, /, *, user: str | None = None, include_archives: bool = False, omit_archives: bool = False, **fields: Any
+        self,
+        /,
+        *,
+        user: str | None = None,
+        include_archives: bool = False,
+        omit_archives: bool = False,
+        omit_shared: bool = False,
+        **fields: Any,
     ) -> Export:
         """Return the nodes and edges of a user, or of `session_ids`, `session_keys` or a `metadata_key` and its value.
 
         If sessions are archived, it raises FailedPrecondition, unless `include_archives` restores them first or
-        `omit_archives` accepts them without their contents.
+        `omit_archives` accepts them without their contents. The export of a user or a metadata value lacks the
+        sessions with several users, and raises the same unless `omit_shared` accepts that.
         """
-        return self._follow(_privacy.export({"user": user, **fields}, include_archives, omit_archives))
+        return self._follow(_privacy.export({"user": user, **fields}, include_archives, omit_archives, omit_shared))
 
     def erase(
         self, /, *, user: str | None = None, wait: bool = True, wait_timeout: float = 600.0, **fields: Any
@@ -348,10 +356,19 @@ class AsyncClient(_Base, AwaitingCalls):
                 reply = await self._send(step, Json)
 
     async def export(
-        self, /, *, user: str | None = None, include_archives: bool = False, omit_archives: bool = False, **fields: Any
+        self,
+        /,
+        *,
+        user: str | None = None,
+        include_archives: bool = False,
+        omit_archives: bool = False,
+        omit_shared: bool = False,
+        **fields: Any,
     ) -> Export:
         """As Client.export."""
-        return await self._follow(_privacy.export({"user": user, **fields}, include_archives, omit_archives))
+        return await self._follow(
+            _privacy.export({"user": user, **fields}, include_archives, omit_archives, omit_shared)
+        )
 
     async def erase(
         self, /, *, user: str | None = None, wait: bool = True, wait_timeout: float = 600.0, **fields: Any

@@ -1,7 +1,6 @@
 """Export and erasure, which take several calls. They do no I/O, so both clients share them."""
 
 import base64
-import logging
 import time
 from collections.abc import Generator
 from dataclasses import replace
@@ -16,14 +15,12 @@ from .types import Erasure, Export, Json
 # It yields a request, and is sent the reply or the messages of a stream; or it yields the seconds of a pause.
 type Steps[T] = Generator[Request | float, Any, T]
 
-_log = logging.getLogger("memory_graph")
-
 _SELECTORS = ("user", "metadata_key", "session_ids", "session_keys")
 _RESTORE_SECONDS = 300.0
 _FIRST_PAUSE_SECONDS = 0.05
 
 
-def export(fields: Json, include_archives: bool, omit_archives: bool) -> Steps[Export]:
+def export(fields: Json, include_archives: bool, omit_archives: bool, omit_shared: bool) -> Steps[Export]:
     if not any(map(fields.get, _SELECTORS)):  # a missing user must not get everyone's data
         raise ValueError(f"export needs one of {', '.join(_SELECTORS)}; for the whole graph, stream /v1/export")
     if include_archives and omit_archives:
@@ -37,8 +34,11 @@ def export(fields: Json, include_archives: bool, omit_archives: bool) -> Steps[E
     if result["sessions_archived"] and not omit_archives:
         remedy = "repeat it" if include_archives else "pass include_archives=True, or accept it with omit_archives=True"
         raise FailedPrecondition(f"the export is incomplete, because sessions are archived: {remedy}")
-    if shared := result["shared_session_ids"]:
-        _log.warning("the export has the words of other users, in the sessions %s", ", ".join(shared))
+    if result["shared_session_ids"] and not omit_shared:
+        raise FailedPrecondition(
+            f"the export lacks the sessions with several users, {', '.join(result['shared_session_ids'])}: "
+            "accept it with omit_shared=True, and add the person's own messages from them"
+        )
     return result
 
 
