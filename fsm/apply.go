@@ -73,6 +73,7 @@ func (a *applier) applyCommand(c *logpb.Command, stamp int64) Result {
 	a.derivedIDs, a.edges = 0, 0
 	a.expireIdempotencyRecords(sys.Instant)
 	if known, ok := a.findDuplicate(c); ok {
+		a.purgeIfLate(c, known.Err)
 		return known
 	}
 	if full, ok := a.checkKeyLimit(c); ok {
@@ -91,6 +92,7 @@ func (a *applier) applyCommand(c *logpb.Command, stamp int64) Result {
 			a.batch.Revert()
 			a.ordinal = first
 		}
+		a.purgeIfLate(c, refusal)
 		result = Result{Err: refusal}
 	case err != nil:
 		panic(fmt.Errorf("revision %d: %w", a.revision, err))

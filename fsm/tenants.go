@@ -128,8 +128,10 @@ func (a *applier) liveTenant(id uint32) (*logpb.Tenant, error) {
 	return proto.CloneOf(t), nil
 }
 
+const reasonTenantDeleting = "TENANT_DELETING"
+
 func beingDeleted(t *logpb.Tenant) error {
-	return &graph.Error{Kind: graph.Precondition, Reason: "TENANT_DELETING", ResourceType: "tenant", ResourceName: t.Name,
+	return &graph.Error{Kind: graph.Precondition, Reason: reasonTenantDeleting, ResourceType: "tenant", ResourceName: t.Name,
 		Message: fmt.Sprintf("tenant %s is being deleted; see `memory-graph erase show %s`", t.Name, t.Erasure)}
 }
 

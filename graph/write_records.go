@@ -98,7 +98,7 @@ func (c *Change) checkConditions(w *logpb.WriteRecords) error {
 	for _, s := range w.Sessions {
 		_, state, err := c.findSession(s.Id)
 		switch {
-		case errors.Is(err, NotFound): // the proposer must know, because an erasure may have to purge this command
+		case errors.Is(err, NotFound):
 			return &Error{Kind: NotFound, Reason: ReasonPlanStale, Message: "the session was deleted concurrently; try again"}
 		case err != nil:
 			return err

@@ -2961,6 +2961,9 @@ func appendCommand(b []byte, m *v11.Command) []byte {
 	if v := m.CredentialId; len(v) > 0 {
 		b = putString(putVarint(b, 42), v)
 	}
+	if v := m.EncodedAt; v != 0 {
+		b = putVarint(putVarint(b, 48), v)
+	}
 	if w, _ := m.Operation.(*v11.Command_Bootstrap); w != nil {
 		v := w.Bootstrap
 		b = putMessage(putVarint(b, 82), v, appendBootstrap)
@@ -5035,6 +5038,9 @@ func sizeCommand(s *sizer, m *v11.Command) (n int) {
 	if v := m.CredentialId; len(v) > 0 {
 		n += 1 + s.ofString(v)
 	}
+	if v := m.EncodedAt; v != 0 {
+		n += 1 + s.ofVarint(uint64(v))
+	}
 	if w, _ := m.Operation.(*v11.Command_Bootstrap); w != nil {
 		v := w.Bootstrap
 		n += 1 + delimited(sizeBootstrap(s, v))
@@ -5197,6 +5203,8 @@ func decodeCommand(d *decoder, outerEnd int, m *v11.Command) *v11.Command {
 			m.Keyed = d.readBool()
 		case 42:
 			m.CredentialId = d.readString()
+		case 48:
+			m.EncodedAt = uint64(d.readVarint())
 		case 82:
 			d.require(m.Operation == nil)
 			m.Operation = &v11.Command_Bootstrap{Bootstrap: decodeBootstrap(d, d.enter(), new(v11.Bootstrap))}

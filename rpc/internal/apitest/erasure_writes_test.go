@@ -172,15 +172,23 @@ func TestAWriteInFlightExtendsThePurge(t *testing.T) {
 // The worker has chosen its purge index, and the write reaches the log before the worker has saved it.
 func TestAWriteInFlightInvalidatesAChosenPurgeIndex(t *testing.T) {
 	t.Parallel()
-	f := startForgetful(t)
-	must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{SessionId: f.session().Id}))
-	chosen := must[[]*logpb.Erasure](t)(f.worker.Graph.All())[0]
-	chosen.Step, chosen.Index = logpb.ErasureStep_ERASURE_STEP_PURGING, f.log.Machine.Applied()
-	if err := f.server.Engine.ExtendPurges(t.Context(), graph.DefaultTenant, 1, chosen.Index+1); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := f.worker.Graph.Save(t.Context(), chosen); !errors.Is(err, graph.Stale) {
-		t.Errorf("saving the earlier index returned %v", err)
+	for _, level := range []uint32{8, txn.Level9} {
+		f := startForgetfulAt(t, level)
+		id := f.session().Id
+		var chosen *logpb.Erasure
+		f.server.Engine.Log = &delayedLog{Log: f.log, before: func() {
+			must[*pb.Erasure](t)(f.Erase(f.ctx(), &pb.EraseRequest{SessionId: id}))
+			must[*emptypb.Empty](t)(f.DeleteSession(f.ctx(), &pb.DeleteSessionRequest{SessionId: id}))
+			chosen = must[[]*logpb.Erasure](t)(f.worker.Graph.All())[0]
+			chosen.Step = logpb.ErasureStep_ERASURE_STEP_PURGING
+			chosen.Index = f.log.Machine.Applied()
+		}}
+		if _, err := f.server.Graph.AddPrompt(t.Context(), &pb.AddPromptRequest{SessionId: id, Content: lateText}); !errors.Is(err, graph.NotFound) {
+			t.Fatal(err)
+		}
+		if _, err := f.worker.Graph.Save(t.Context(), chosen); !errors.Is(err, graph.Stale) {
+			t.Errorf("level %d: saving the earlier index returned %v", level, err)
+		}
 	}
 }
 
@@ -221,9 +229,9 @@ func (l abandoningLog) Propose(ctx context.Context, command []byte) (fsm.Result,
 	return fsm.Result{}, &txn.LogError{Kind: txn.Interrupted, Err: context.Canceled}
 }
 
-func TestAnAbandonedWriteExtendsThePurge(t *testing.T) {
+func TestAnAbandonedWriteExtendsThePurgeAtLevel8(t *testing.T) {
 	t.Parallel()
-	f := startForgetful(t)
+	f := startForgetfulAt(t, 8)
 	id := f.session().Id
 	ctx, disconnect := context.WithCancel(t.Context())
 	defer disconnect()
@@ -235,8 +243,58 @@ func TestAnAbandonedWriteExtendsThePurge(t *testing.T) {
 	if _, err := f.server.Graph.AddPrompt(ctx, &pb.AddPromptRequest{SessionId: id, Content: lateText}); !errors.Is(err, context.Canceled) {
 		t.Fatal(err)
 	}
-	f.work(e.ErasureId, f.worker.Graph, func(e *pb.Erasure) bool { return isDone(e) && len(e.Members) == 3 })
+	f.work(e.ErasureId, f.worker.Graph, func(e *pb.Erasure) bool { return isDone(e) && len(e.Members) == 1 })
 	if entry := f.lastEntryWith(lateText); f.company.padded < entry {
 		t.Errorf("purged up to entry %d, and the text is in entry %d", f.company.padded, entry)
 	}
+}
+
+// crashingLog commits a command that contains lateText, but its node stops before it learns the result.
+type crashingLog struct{ rpc.Log }
+
+func (l crashingLog) Propose(ctx context.Context, command []byte) (fsm.Result, error) {
+	result, err := l.Log.Propose(ctx, command)
+	if !bytes.Contains(command, []byte(lateText)) {
+		return result, err
+	}
+	return fsm.Result{}, &txn.LogError{Kind: txn.Stopping, Err: errors.New("the node has crashed")}
+}
+
+// raceWithErasure sends a call to a session by its key, and lets it reach a log only once the session's erasure is done.
+func (f *forgetful) raceWithErasure(log rpc.Log) {
+	f.t.Helper()
+	id := f.record(obj{"session_key": "chat", "input": "first", "output": "a"}).SessionId
+	proposing := make(chan struct{})
+	resume := make(chan struct{})
+	f.server.Engine.Log = &delayedLog{Log: log, before: func() {
+		close(proposing)
+		<-resume
+	}}
+	refused := make(chan error)
+	go func() {
+		_, err := f.tryRecord(obj{"session_key": "chat", "input": lateText, "output": "a", "start_time": "2020-01-01T00:00:00Z"})
+		refused <- err
+	}()
+	<-proposing
+	name := f.eraseNow(&pb.EraseRequest{SessionId: id}).Erasure
+	close(resume)
+	if err := <-refused; err == nil {
+		f.t.Fatal("the late call was recorded")
+	}
+	f.work(name, f.worker.Graph, func(e *pb.Erasure) bool { return len(e.Members) == len(f.company.ids) })
+	if entry := f.lastEntryWith(lateText); entry == 0 || f.company.padded < entry {
+		f.t.Errorf("purged up to entry %d, and the text is in entry %d", f.company.padded, entry)
+	}
+}
+
+func TestALateWriteIsPurgedAlthoughItsNodeCrashes(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	f.raceWithErasure(crashingLog{f.log})
+}
+
+func TestALateWriteIsPurgedByItsProposerAtLevel8(t *testing.T) {
+	t.Parallel()
+	f := startForgetfulAt(t, 8)
+	f.raceWithErasure(f.log)
 }

@@ -6,7 +6,6 @@ package txn
 import (
 	"context"
 	"errors"
-	"iter"
 	"slices"
 	"sync/atomic"
 
@@ -14,86 +13,9 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 	"github.com/globalbusinessadvisors/llm-memory-graph/graph"
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
-	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/tenancy"
 )
-
-// A reference is a node that a command needs, with the names that apply uses when it is missing.
-type reference struct{ resource, label, id string }
-
-// references yields the nodes that a command with caller-supplied text needs and does not create itself.
-func references(c *logpb.Command) iter.Seq[reference] {
-	return func(yield func(reference) bool) {
-		var nodes []*pb.Node
-		var edges []*pb.Edge
-		switch op := c.Operation.(type) {
-		case *logpb.Command_CreateNodes:
-			nodes = op.CreateNodes.Nodes
-		case *logpb.Command_Instantiate:
-			nodes = []*pb.Node{op.Instantiate.Prompt}
-		case *logpb.Command_CreateEdge:
-			edges = []*pb.Edge{op.CreateEdge.Edge}
-		case *logpb.Command_UpdateNode:
-			if op.UpdateNode.Node.GetSession() == nil { // apply refuses that as invalid
-				yield(reference{"node", "Node", op.UpdateNode.Node.GetId()})
-			}
-		case *logpb.Command_WriteRecords:
-			for _, s := range op.WriteRecords.Sessions {
-				if !yield(reference{"session", "Session", s.Id}) {
-					return
-				}
-			}
-			for _, n := range op.WriteRecords.Nodes {
-				if len(n.Digest) == 0 && !yield(reference{"node", "Node", n.Id}) { // the source of a memory
-					return
-				}
-			}
-		case *logpb.Command_Import:
-			if id := op.Import.RestoredSession; id != "" {
-				yield(reference{"session", "Session", id})
-				return
-			}
-			nodes, edges = op.Import.Nodes, op.Import.Edges
-		}
-		seen := map[string]bool{"": true}
-		need := func(r reference) bool {
-			first := !seen[r.id]
-			seen[r.id] = true
-			return !first || yield(r)
-		}
-		for _, n := range nodes {
-			if !need(parentOf(n, c.GetImport() != nil)) {
-				return
-			}
-			seen[n.GetId()] = true
-		}
-		for _, e := range edges {
-			if !need(reference{"node", "Node", e.GetFromNodeId()}) || !need(reference{"node", "Node", e.GetToNodeId()}) {
-				return
-			}
-		}
-	}
-}
-
-// parentOf returns the node through which a new node belongs to a session, or the zero reference. An imported node may
-// name its session and have no parent.
-func parentOf(n *pb.Node, imported bool) reference {
-	switch {
-	case n.GetPrompt() != nil:
-		return reference{"session", "Session", n.GetPrompt().SessionId}
-	case graph.Hidden(n.GetType()):
-		return reference{"session", "Session", n.SessionId}
-	case n.GetResponse() == nil && n.GetToolInvocation() == nil:
-		return reference{}
-	case imported && n.SessionId != "":
-		return reference{"session", "Session", n.SessionId}
-	case n.GetResponse() != nil:
-		return reference{"prompt", "Prompt", n.GetResponse().PromptId}
-	default:
-		return reference{"response", "Response", n.GetToolInvocation().ResponseId}
-	}
-}
 
 // erasureHistory caches whether a store has ever recorded an erasure. After its first erasure, a store always keeps a
 // record of at least one.
@@ -176,33 +98,31 @@ func (w *Write) storeRefusal(ctx context.Context, refusal *graph.Error) (fsm.Res
 func (w *Write) findMissing(c *logpb.Command) (graph.Revision, error) {
 	snap := w.engine.Machine.Store().Snapshot()
 	defer snap.Close()
-	view := snap.View(w.tenant)
-	revision := fsm.Revision(snap.System())
-	for r := range references(c) {
-		if _, ok, err := view.NodeByID(r.id); err != nil {
-			return revision, err
-		} else if !ok {
-			return revision, stored.NotFound(r.resource, r.label, r.id)
-		}
+	r, isMissing, err := fsm.MissingReference(snap.View(w.tenant), c)
+	if isMissing {
+		err = stored.NotFound(r.Resource, r.Label, r.ID)
 	}
-	return revision, nil
+	return fsm.Revision(snap.System()), err
 }
 
 // purgeLateWrite handles a command that passed checkReferences at log index checkedAt and was then refused because a
 // node or its tenant had been deleted meanwhile. If an erasure deleted it, its purge must cover the command's entry too.
-func (e *Engine) purgeLateWrite(ctx context.Context, c *logpb.Command, checkedAt uint64, r fsm.Result) {
-	var refusal *graph.Error
-	tenantDeleted := errors.As(r.Err, &refusal) && refusal.Reason == tenancy.ReasonDeleting
-	nodeDeleted := errors.Is(r.Err, graph.NotFound) && hasReferences(c)
-	if r.Replayed || !tenantDeleted && !nodeDeleted {
+// From feature level 9 on, apply sees to that (fsm/late_writes.go).
+func (w *Write) purgeLateWrite(ctx context.Context, c *logpb.Command, checkedAt uint64, r fsm.Result) {
+	if c.EncodedAt != 0 || r.Replayed {
 		return
 	}
+	_, missing := w.findMissing(c)
+	if !errors.Is(missing, graph.NotFound) && !HasReason(r.Err, tenancy.ReasonDeleting) {
+		return
+	}
+	e := w.engine
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), e.LeaderTimeout)
 	defer cancel()
 	entry := uint64(r.Revision) - e.Machine.Store().System().Base
 	err := e.Machine.WaitApplied(ctx, entry)
 	if err == nil {
-		err = e.ExtendPurges(ctx, graph.Tenant(c.Tenant), checkedAt, entry)
+		err = e.extendPurges(ctx, graph.Tenant(c.Tenant), checkedAt, entry)
 	}
 	if err != nil {
 		e.Logger.Warn(lateWriteWarning, "error", err)
@@ -217,7 +137,7 @@ func (w *Write) purgeAbandonedWrite(ctx context.Context, c *logpb.Command, check
 	e := w.engine
 	failure, ok := errors.AsType[*LogError](cause)
 	mayCommit := ok && failure.Kind == Interrupted && !failure.NotProposed
-	if !mayCommit || !hasReferences(c) {
+	if !mayCommit || c.EncodedAt != 0 || !fsm.HasReferences(c) {
 		return
 	}
 	overlaps := func(one *logpb.Erasure) bool {
@@ -239,21 +159,13 @@ func (w *Write) purgeAbandonedWrite(ctx context.Context, c *logpb.Command, check
 		e.Logger.Warn(lateWriteWarning, "error", err)
 		return
 	}
-	_, fence.Err = w.findMissing(c)
-	e.purgeLateWrite(ctx, c, checkedAt, fence)
+	w.purgeLateWrite(ctx, c, checkedAt, fence)
 }
 
-func hasReferences(c *logpb.Command) bool {
-	for range references(c) {
-		return true
-	}
-	return false
-}
-
-// ExtendPurges makes every erasure whose purge index lies between checkedAt and entry purge up to entry, on all members
+// extendPurges makes every erasure whose purge index lies between checkedAt and entry purge up to entry, on all members
 // again. An erasure that has no purge index yet is saved unchanged: its worker may have chosen a lower index already,
 // and now fails its compare-and-set and chooses again.
-func (e *Engine) ExtendPurges(ctx context.Context, t graph.Tenant, checkedAt, entry uint64) error {
+func (e *Engine) extendPurges(ctx context.Context, t graph.Tenant, checkedAt, entry uint64) error {
 	firstSeen := map[string]uint64{}
 	for retry := true; retry; {
 		retry = false

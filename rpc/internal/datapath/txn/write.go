@@ -178,6 +178,9 @@ func (w *Write) Encode(ctx context.Context, c *logpb.Command) ([]byte, error) {
 	c.RequestId = w.id
 	c.Fingerprint = w.fingerprint
 	c.Keyed = w.keyed && w.longLived
+	if sys := w.engine.Machine.Store().System(); sys.FeatureLevel >= Level9 {
+		c.EncodedAt = sys.Applied
+	}
 	encoded, err := fsm.EncodeCommand(c)
 	if err != nil {
 		return nil, fmt.Errorf("encode %T: %w", c.Operation, err)
@@ -210,7 +213,7 @@ func (w *Write) commit(ctx context.Context, c *logpb.Command, encoded []byte) (r
 	if result.Err == nil {
 		w.engine.recordCommit(c, result, telemetry.Change{Took: time.Since(start), Tokens: correction})
 	} else {
-		w.engine.purgeLateWrite(ctx, c, checkedAt, result)
+		w.purgeLateWrite(ctx, c, checkedAt, result)
 	}
 	return result, result.Err
 }

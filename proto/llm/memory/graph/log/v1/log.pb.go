@@ -328,6 +328,9 @@ type Command struct {
 	Keyed bool `protobuf:"varint,4,opt,name=keyed,proto3" json:"keyed,omitempty"`
 	// The caller's credential, which becomes written_by of the records that the command writes. Ignored below feature level 2.
 	CredentialId string `protobuf:"bytes,5,opt,name=credential_id,json=credentialId,proto3" json:"credential_id,omitempty"`
+	// The last log index that the proposer had applied when it encoded the command. If the command loses a race with an
+	// erasure, apply extends the purges that end after that index. Set from feature level 9 on.
+	EncodedAt uint64 `protobuf:"varint,6,opt,name=encoded_at,json=encodedAt,proto3" json:"encoded_at,omitempty"`
 	// Types that are valid to be assigned to Operation:
 	//
 	//	*Command_Bootstrap
@@ -434,6 +437,13 @@ func (x *Command) GetCredentialId() string {
 		return x.CredentialId
 	}
 	return ""
+}
+
+func (x *Command) GetEncodedAt() uint64 {
+	if x != nil {
+		return x.EncodedAt
+	}
+	return 0
 }
 
 func (x *Command) GetOperation() isCommand_Operation {
@@ -4088,14 +4098,16 @@ const file_llm_memory_graph_log_v1_log_proto_rawDesc = "" +
 	"\bcommands\x18\x01 \x03(\v2 .llm.memory.graph.log.v1.StampedR\bcommands\"9\n" +
 	"\aStamped\x12\x14\n" +
 	"\x05stamp\x18\x01 \x01(\x03R\x05stamp\x12\x18\n" +
-	"\acommand\x18\x02 \x01(\fR\acommand\"\xaa\x16\n" +
+	"\acommand\x18\x02 \x01(\fR\acommand\"\xc9\x16\n" +
 	"\aCommand\x12\x16\n" +
 	"\x06tenant\x18\x01 \x01(\rR\x06tenant\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x02 \x01(\fR\trequestId\x12 \n" +
 	"\vfingerprint\x18\x03 \x01(\fR\vfingerprint\x12\x14\n" +
 	"\x05keyed\x18\x04 \x01(\bR\x05keyed\x12#\n" +
-	"\rcredential_id\x18\x05 \x01(\tR\fcredentialId\x12B\n" +
+	"\rcredential_id\x18\x05 \x01(\tR\fcredentialId\x12\x1d\n" +
+	"\n" +
+	"encoded_at\x18\x06 \x01(\x04R\tencodedAt\x12B\n" +
 	"\tbootstrap\x18\n" +
 	" \x01(\v2\".llm.memory.graph.log.v1.BootstrapH\x00R\tbootstrap\x12O\n" +
 	"\x0ecreate_session\x18\v \x01(\v2&.llm.memory.graph.log.v1.CreateSessionH\x00R\rcreateSession\x12L\n" +
