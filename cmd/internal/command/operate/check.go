@@ -46,8 +46,8 @@ With --salvage it copies all that is readable of a corrupt single node into a ne
 the log, names the sessions that are lost or partial, and checks the copy instead. The original stays unchanged.
 If holds, policies, keys or tombstones may be lost, it warns and pauses retention.
 
-Exit codes: 0 no findings, 1 findings, 2 nothing was checked (the directory is in use, is not a data
-directory, or needs an encryption key that was not given).`,
+Exit codes: 0 no findings, 1 findings or a salvage that lost data, 2 nothing was checked (the directory is in
+use, is not a data directory, or needs an encryption key that was not given).`,
 		Example: `  memory-graph check --data-dir ./data
   memory-graph check --data-dir ./data --replay -o json
   memory-graph check --data-dir ./data --salvage ./salvaged`,

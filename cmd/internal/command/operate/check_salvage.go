@@ -54,11 +54,20 @@ func salvage(p *cli.Program, cmd *cobra.Command, f checkFlags, out *render.Print
 	if err := errors.Join(err, out.ShowValue(result, func() string { return salvageText(result, f) })); err != nil {
 		return err
 	}
-	if result.Findings > 0 {
+	return result.failure(f.salvage)
+}
+
+// failure returns nil only if the copy in dir is consistent and whole.
+func (r SalvageResult) failure(dir string) error {
+	switch {
+	case r.Findings > 0:
 		return fmt.Errorf("the copy has %s; list them with: memory-graph check --data-dir %s",
-			plural.Count(result.Findings, "finding"), render.QuoteValue(f.salvage))
+			plural.Count(r.Findings, "finding"), render.QuoteValue(dir))
+	case r.Incomplete || len(r.Records) > 0 || r.Events > 0:
+		return errors.New("data was lost; the copy is consistent, and a server can start on it")
+	default:
+		return nil
 	}
-	return nil
 }
 
 // copyOperatorKey gives a data directory the generated key of another, unless it has one.

@@ -3,6 +3,8 @@ package operate
 import (
 	"strings"
 	"testing"
+
+	"github.com/globalbusinessadvisors/llm-memory-graph/fsm/store"
 )
 
 func TestAnIncompleteSalvageSaysThatMoreEventsMayBeLost(t *testing.T) {
@@ -12,6 +14,20 @@ func TestAnIncompleteSalvageSaysThatMoreEventsMayBeLost(t *testing.T) {
 		r.Incomplete = incomplete
 		if got := salvageText(r, checkFlags{}); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q in it", got, want)
+		}
+	}
+}
+
+func TestASalvageFailsIfItLosesData(t *testing.T) {
+	for name, losses := range map[string]store.Losses{
+		"a session":    {Records: []store.Loss{{Type: "session", State: "lost"}}},
+		"unknown rows": {Incomplete: true},
+		"events":       {Events: 1},
+	} {
+		var r SalvageResult
+		r.Losses = losses
+		if err := r.failure("copy"); err == nil || !strings.Contains(err.Error(), "data was lost") {
+			t.Errorf("%s: got %v, want a failure for the loss", name, err)
 		}
 	}
 }
