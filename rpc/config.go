@@ -126,6 +126,8 @@ type Config struct {
 	BackupKeys *keyring.Keyring
 	// HasGeneratedKey reports that the static key is one that the server generated. Its backups record that.
 	HasGeneratedKey bool
+	// BackupRepository is the URL at which erasure receipts are stored, or empty. Backups record it for their restore.
+	BackupRepository string
 	// EncryptionStatus implements EncryptionService.Status; it may be nil.
 	EncryptionStatus func(context.Context) (*pb.EncryptionStatusResponse, error)
 	// Cluster implements ClusterService; nil disables that service.

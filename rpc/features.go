@@ -238,6 +238,7 @@ func (s *Server) registerTransfer(services grpc.ServiceRegistrar) {
 	graphgrpc.RegisterBackupServiceServer(services, &transfer.BackupService{
 		Engine: s.engine, NodeID: cfg.NodeID, Version: cfg.Version, History: cfg.History, WaitLogApplied: cfg.WaitLogApplied,
 		EncryptedAtRest: cfg.EncryptedAtRest, BackupKeys: cfg.BackupKeys, HasGeneratedKey: cfg.HasGeneratedKey,
+		BackupRepository: cfg.BackupRepository,
 	})
 }
 

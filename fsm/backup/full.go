@@ -23,6 +23,8 @@ type About struct {
 	Created           time.Time
 	// HasGeneratedKey is true if the server uses a generated operator key.
 	HasGeneratedKey bool
+	// Repository is the URL at which the server stores its erasure receipts, or empty.
+	Repository string
 	// Keys encrypt the backup under their active key; nil writes plaintext.
 	Keys *keyring.Keyring
 }
@@ -34,7 +36,7 @@ func HeaderOf(sys store.System, a About) *pb.BackupHeader {
 		Kind: pb.BackupKind_BACKUP_KIND_FULL, ClusterId: sys.ClusterID, Lineage: formatLineage(sys.Lineage),
 		Revision: uint64(fsm.Revision(sys)), FeatureLevel: sys.FeatureLevel, Instant: graph.Timestamp(sys.Instant),
 		NodeId: a.NodeID, Digest: digest[:], Created: timestamppb.New(a.Created), CreatedBy: a.CreatedBy,
-		HasGeneratedKey: new(a.HasGeneratedKey),
+		HasGeneratedKey: new(a.HasGeneratedKey), Repository: a.Repository,
 	}
 	if a.Keys.Encrypts() {
 		h.EncryptionKeyId = a.Keys.Active().String()

@@ -24,8 +24,10 @@ type Restore struct {
 	// Folder has the increments; empty for none.
 	Folder Folder
 	Until  backup.Until
-	// Into describes the directory to create. Run sets its Fill, and its Store.Keys also decrypt the backups.
+	// Into describes the directory to create. Run sets its Fill and Amend, and its Store.Keys also decrypt the backups.
 	Into cluster.Restore
+	// Amend may change or refuse the loaded state. repository is the one that the full backup records. It may be nil.
+	Amend func(rows *store.Store, repository string) error
 	// Report receives messages about unused files. It is required.
 	Report func(text string)
 	// Progress receives the number of bytes read across all files; an error aborts the restore. It may be nil.
@@ -63,6 +65,9 @@ func (r Restore) Run() (done Restored, err error) {
 			done.CreatedOperatorKey, err = r.ensureOperatorKey()
 		}
 		return done.Issued, err
+	}
+	if r.Amend != nil {
+		r.Into.Amend = func(rows *store.Store) error { return r.Amend(rows, done.Full.Header.GetRepository()) }
 	}
 	done.Restored, err = r.Into.Run()
 	return done, err

@@ -17,7 +17,7 @@ import (
 	server "github.com/globalbusinessadvisors/llm-memory-graph/jepsen/cluster"
 )
 
-// restoredServerErasesFirst restores a backup without receipts, and starts it with the repository that has them.
+// restoredServerErasesFirst restores a backup while the repository with its receipts is away, and starts it with that repository.
 func restoredServerErasesFirst(t *testing.T, binary string) {
 	repository, saved, restored := t.TempDir(), filepath.Join(t.TempDir(), "a.mgb"), t.TempDir()
 	args := []string{"--backup-to", cli.FileURL(repository)}
@@ -36,9 +36,13 @@ func restoredServerErasesFirst(t *testing.T, binary string) {
 	stopProcess(t, from)
 
 	old := verified()
-	if r := execute(t, "", "backup", "restore", saved, "--data-dir", restored); r.code != exitOK || len(filesWithErasedText(t, restored)) == 0 {
-		t.Fatalf("a restore without receipts: %+v", r)
+	byDefault := t.TempDir()
+	if r := execute(t, "", "backup", "restore", saved, "--data-dir", byDefault); r.code != exitOK || len(filesWithErasedText(t, byDefault)) > 0 {
+		t.Errorf("a restore that can read the repository: %+v", r)
 	}
+	rename(t, repository, repository+".away")
+	wantRestoreRefused(t, saved, restored, "cannot be read")
+	rename(t, repository+".away", repository)
 	to := startProcess(t, server.Options{Binary: binary, DataDir: restored, Args: args})
 	if out := mustAt(t, to.Address(), "export"); strings.Contains(out, erasedText) {
 		t.Errorf("the first read returns %s", out)
@@ -58,6 +62,13 @@ func restoredServerErasesFirst(t *testing.T, binary string) {
 	}
 	if files := filesWithErasedText(t, restored); len(files) > 0 {
 		t.Errorf("the text is in %q", files)
+	}
+}
+
+func rename(t *testing.T, from, to string) {
+	t.Helper()
+	if err := os.Rename(from, to); err != nil {
+		t.Fatal(err)
 	}
 }
 

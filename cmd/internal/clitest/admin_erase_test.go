@@ -100,6 +100,29 @@ func TestTheReceiptOfARestoredCopyAppliesOnlyIfItIsNamed(t *testing.T) {
 	}
 }
 
+// wantRestoreRefused checks that a backup with erasedText is restored into dir only with --allow-missing-receipts.
+func wantRestoreRefused(t *testing.T, saved, dir, sign string) {
+	t.Helper()
+	r := execute(t, "", "backup", "restore", saved, "--data-dir", dir)
+	if r.code != exitFailed || !strings.Contains(r.err, sign) || len(filesWithErasedText(t, dir)) > 0 {
+		t.Errorf("got %+v, want a refusal because %s", r, sign)
+	}
+	r = execute(t, "", "backup", "restore", saved, "--data-dir", dir, "--allow-missing-receipts")
+	if r.code != exitOK || len(filesWithErasedText(t, dir)) == 0 {
+		t.Errorf("with --allow-missing-receipts: %+v", r)
+	}
+}
+
+func TestARestoreOfAClusterThatErasesNeedsReceipts(t *testing.T) {
+	saved := filepath.Join(t.TempDir(), "a.mgb")
+	s := startDevWith(t, nil, "--data-dir", t.TempDir(), "--grpc-port", "0", "--metrics-port", "0")
+	s.must(t, "erase", "session", createErasable(t, s.api))
+	createErasable(t, s.api)
+	s.must(t, "backup", "create", "-o", saved)
+	s.stop(t)
+	wantRestoreRefused(t, saved, t.TempDir(), "has erased data before")
+}
+
 // restoreWithReceipts restores a backup that holds erasedText with each form of --receipts.
 func restoreWithReceipts(t *testing.T, saved, receipt string) {
 	text, err := os.ReadFile(receipt)

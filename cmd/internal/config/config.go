@@ -262,6 +262,7 @@ func (c *Config) API(logger hclog.Logger) rpc.Config {
 	cfg.EncryptedAtRest = c.Encryption.Keys.Encrypts()
 	cfg.BackupKeys = c.Encryption.Keys
 	cfg.HasGeneratedKey = c.HasGeneratedKey()
+	cfg.BackupRepository = c.Backups.To
 	cfg.IsOnePersons = c.IsOnePersons
 	cfg.SearchOff = !bool(c.search)
 	cfg.IndexStepBytes = c.Memory().indexStep

@@ -37,8 +37,9 @@ type backupJob struct {
 	keys      *keyring.Keyring
 	depot     *depot.Depot
 	scheduler *depot.Keeper
-	// hasGeneratedKey is recorded in each backup.
+	// hasGeneratedKey and repository are recorded in each backup.
 	hasGeneratedKey bool
+	repository      string
 	// before must succeed before a backup is taken: that of a restored graph could hold erased data.
 	before func(context.Context) error
 	// onResult receives the result of each attempt.
@@ -53,6 +54,7 @@ func (d *backupJob) open(cfg *config.Config) (err error) {
 	d.version = cfg.Version
 	d.keys = cfg.Encryption.Keys
 	d.hasGeneratedKey = cfg.HasGeneratedKey()
+	d.repository = cfg.Backups.To
 	c := cfg.Backups
 	if c.To == "" {
 		return nil
@@ -135,7 +137,7 @@ func (d *backupJob) snapshot(ctx context.Context) (depot.State, error) {
 		Write: func(w io.Writer) error {
 			about := backup.About{
 				NodeID: d.node.Identity().NodeID, CreatedBy: d.version, Created: time.Now(), Keys: d.keys,
-				HasGeneratedKey: d.hasGeneratedKey,
+				HasGeneratedKey: d.hasGeneratedKey, Repository: d.repository,
 			}
 			_, err := backup.Full(w, snap, about)
 			return err

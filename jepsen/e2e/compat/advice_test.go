@@ -131,7 +131,7 @@ func openAdvice(t *testing.T, f fixture) {
 }
 
 func openAdviceBackup(t *testing.T, f fixture) {
-	current.run(t, "backup", "restore", "--follow", f.dir+"/advice-backup", "--data-dir", f.dir+"/restored")
+	current.run(t, "backup", "restore", "--follow", f.dir+"/advice-backup", "--data-dir", f.dir+"/restored", "--allow-missing-receipts")
 	continueAdvice(t, f, f.dir+"/restored", "export", "erase", "price", "GET") // its events have other ids
 }
 

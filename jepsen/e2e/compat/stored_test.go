@@ -191,7 +191,7 @@ func openCluster(t *testing.T, f fixture) {
 
 func openBackup(t *testing.T, f fixture) {
 	current.run(t, "backup", "verify", f.dir+"/backup")
-	current.run(t, "backup", "restore", "--follow", f.dir+"/backup", "--data-dir", f.dir+"/restored")
+	current.run(t, "backup", "restore", "--follow", f.dir+"/backup", "--data-dir", f.dir+"/restored", "--allow-missing-receipts")
 	node := current.startNode(t, f.dir+"/restored", vaultArgs(f.dir)...)
 	f.expect(t, current.at(node.Address()), "node.txt", "export", "session", "query", "edge", "template", "archive",
 		"context", "why", "memory", "price", "usage", "GET")

@@ -73,7 +73,7 @@ func restoreBackup(w *world) {
 	file := filepath.Join(w.tempDir(), "story.mgb")
 	dataDir := w.tempDir()
 	w.command("backup", "create", "-o", file)
-	w.run("backup", "restore", file, "--data-dir", dataDir)
+	w.run("backup", "restore", file, "--data-dir", dataDir, "--allow-missing-receipts") // no one was erased since
 	w.startNode(dataDir)
 	w.command("cluster", "jobs", "resume", "archive-deletion")
 }

@@ -267,7 +267,8 @@ func (s *alertStage) wantOneMessageEach() {
 // wantARestoredCopyToSendNothing restores a backup with an unsent message.
 func (s *alertStage) wantARestoredCopyToSendNothing() {
 	before := len(s.receiver.during("up"))
-	restore := exec.CommandContext(s.t.Context(), s.binary, "backup", "restore", s.path("unsent.mgb"), "--data-dir", s.path("copy"))
+	restore := exec.CommandContext(s.t.Context(), s.binary, "backup", "restore", s.path("unsent.mgb"), "--data-dir", s.path("copy"),
+		"--allow-missing-receipts")
 	if out, err := restore.CombinedOutput(); err != nil {
 		s.t.Fatalf("%v: %s", err, out)
 	}

@@ -1,5 +1,8 @@
 package operate
 
+// A backup from Monday still holds Ada, who was erased on Tuesday. This file finds the receipts of such erasures and
+// applies them. Monday's backup cannot know of Tuesday, so a restore without receipts is refused only on a sign that some exist.
+
 import (
 	"bytes"
 	"context"
@@ -25,7 +28,7 @@ import (
 type receiptOrigin int
 
 const (
-	// besideBackup receipts were found where the backup is.
+	// besideBackup receipts were found where the backup is, or in the repository that it records.
 	besideBackup receiptOrigin = iota
 	// inNamedDirectory receipts are in a directory or bucket that --receipts names.
 	inNamedDirectory
@@ -47,6 +50,8 @@ type restoreReceipts struct {
 	// named is what --receipts names.
 	named []string
 	found []foundReceipt
+	// searched has the locations that were tried, and unreadable those of them that failed.
+	searched, unreadable []string
 	// used counts the erasures of the backup's cluster, and replay is what applying them did.
 	used   int
 	replay rpc.ErasureReplay
@@ -56,6 +61,7 @@ type restoreReceipts struct {
 func findReceipts(ctx context.Context, p *cli.Program, r backups.Restore, named []string) (*restoreReceipts, error) {
 	all := &restoreReceipts{p: p, named: named}
 	for _, where := range named {
+		all.searched = append(all.searched, locationOf(where))
 		if err := all.read(ctx, where, namedFile); err != nil {
 			return nil, fmt.Errorf("--receipts: %w", err)
 		}
@@ -67,15 +73,39 @@ func findReceipts(ctx context.Context, p *cli.Program, r backups.Restore, named 
 	} else if r.Full != "" && r.Fetch == nil { // a pipe has no directory
 		beside = append(beside, filepath.Dir(r.Full))
 	}
-	for _, where := range slices.Compact(beside) {
-		if !cli.InBucket(where) && !cli.IsDirectory(where) {
-			continue
-		}
-		if err := all.read(ctx, where, besideBackup); err != nil {
-			all.warn("cannot look for erasure receipts in %s: %v", where, err)
+	for _, where := range beside {
+		if cli.InBucket(where) || cli.IsDirectory(where) {
+			all.search(ctx, where)
 		}
 	}
 	return all, nil
+}
+
+// locationOf returns one spelling for the names of a bucket or a path.
+func locationOf(where string) string {
+	if cli.InBucket(where) {
+		return strings.TrimRight(where, "/")
+	}
+	return filepath.Clean(cli.LocalPath(where))
+}
+
+// searchRepository adds the receipts at the --backup-to of the backup's server, which may have had none.
+func (rr *restoreReceipts) searchRepository(ctx context.Context, repository string) {
+	if cli.InBucket(repository) || strings.HasPrefix(repository, "file://") {
+		rr.search(ctx, repository)
+	}
+}
+
+// search adds the receipts at a location that the operator has not named.
+func (rr *restoreReceipts) search(ctx context.Context, where string) {
+	if slices.Contains(rr.searched, locationOf(where)) {
+		return
+	}
+	rr.searched = append(rr.searched, locationOf(where))
+	if err := rr.read(ctx, where, besideBackup); err != nil {
+		rr.unreadable = append(rr.unreadable, where)
+		rr.warn("cannot look for erasure receipts in %s: %v", where, err)
+	}
 }
 
 func (rr *restoreReceipts) warn(format string, args ...any) {
@@ -176,6 +206,30 @@ func (rr *restoreReceipts) apply(ctx context.Context, rows *store.Store) (err er
 		return nil
 	}
 	return rows.CompactAll(ctx) // the deleted rows are still in the tables that were just loaded
+}
+
+// checkNoneMissing refuses a restore that has applied no receipt, although some probably exist. An operator who names
+// --receipts has said where they are.
+func (rr *restoreReceipts) checkNoneMissing(rows *store.Store) error {
+	if rr.used > 0 || len(rr.named) > 0 {
+		return nil
+	}
+	snap := rows.Snapshot()
+	defer snap.Close()
+	erasures, err := snap.Erasures()
+	var sign string
+	switch {
+	case err != nil:
+		return err
+	case len(rr.unreadable) > 0:
+		sign = strings.Join(rr.unreadable, " and ") + " cannot be read"
+	case len(erasures) > 0:
+		sign = "this cluster has erased data before"
+	default:
+		return nil
+	}
+	return fmt.Errorf("found no erasure receipts, and %s: whoever was erased after this backup would return. "+
+		"Name the receipts with --receipts; if they are lost, or no one was erased since, pass --allow-missing-receipts", sign)
 }
 
 // report warns of erased data that the restored directory may hold.

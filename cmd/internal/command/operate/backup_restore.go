@@ -39,8 +39,9 @@ type restoreFlags struct {
 	keys     *keyring.Keyring
 	receipts []string
 	// searched is the directory or bucket from which the backup was chosen, or empty.
-	searched       string
-	pauseRetention bool
+	searched             string
+	pauseRetention       bool
+	allowMissingReceipts bool
 }
 
 const restoreHelp = `Restore a full backup into an empty directory, which becomes the data directory of a new cluster. With
@@ -55,7 +56,8 @@ first copied into the new directory, which needs space for it. The command warns
 does not use.
 
 A backup still holds the sessions that were erased after it was taken. The command erases them again from the
-receipts that --receipts names and those stored with the backup. Without any receipt it warns, and succeeds.
+receipts that --receipts names, those stored with the backup, and those at its server's --backup-to. If it finds
+none, it fails if that server had erased before or a location is unreadable, and otherwise warns.
 
 A backup holds the retention policies, but no archives. The command names each policy that deletes sessions.
 With --pause-retention, none expires until you run cluster jobs resume retention.
@@ -90,6 +92,7 @@ func newBackupRestoreCommand(p *cli.Program) *cobra.Command {
 	cmd.Flags().BoolVar(&f.pauseRetention, "pause-retention", false, "start with the job retention paused, so that no policy deletes sessions")
 	keys.add(cmd, "to decrypt the backups and encrypt the new directory")
 	cmd.Flags().StringArrayVar(&f.receipts, "receipts", nil, "erasure receipts to apply: a file, a directory, or the URL of scheduled backups; may be repeated")
+	cmd.Flags().BoolVar(&f.allowMissingReceipts, "allow-missing-receipts", false, "restore although erased data may return")
 	_ = cmd.MarkFlagFilename("receipts")
 	cmd.Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "receipt" { // as `erase` spells it
@@ -218,9 +221,14 @@ func restore(ctx context.Context, p *cli.Program, r backups.Restore, f restoreFl
 	}
 	var modules []string
 	var retention restoredRetention
-	r.Into.Amend = func(rows *store.Store) (err error) {
+	r.Amend = func(rows *store.Store, repository string) (err error) {
+		receipts.searchRepository(ctx, repository)
 		modules, err = enabledModules(rows)
-		return errors.Join(err, receipts.apply(ctx, rows), retention.prepare(rows, f.pauseRetention))
+		err = errors.Join(err, receipts.apply(ctx, rows), retention.prepare(rows, f.pauseRetention))
+		if err != nil || f.allowMissingReceipts {
+			return err
+		}
+		return receipts.checkNoneMissing(rows)
 	}
 	r.Report = func(text string) { fmt.Fprintln(p.Stderr, render.Sanitize(text)) }
 	var bar func(int64)

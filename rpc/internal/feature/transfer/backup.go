@@ -42,12 +42,13 @@ type BackupService struct {
 	graphgrpc.UnimplementedBackupServiceServer
 	Engine *txn.Engine
 	// These are documented in rpc.Config.
-	NodeID, Version string
-	History         History
-	WaitLogApplied  func(context.Context) error
-	EncryptedAtRest bool
-	BackupKeys      *keyring.Keyring
-	HasGeneratedKey bool
+	NodeID, Version  string
+	History          History
+	WaitLogApplied   func(context.Context) error
+	EncryptedAtRest  bool
+	BackupKeys       *keyring.Keyring
+	HasGeneratedKey  bool
+	BackupRepository string
 
 	// inFlight counts the running full backups.
 	inFlight atomic.Int64
@@ -67,7 +68,10 @@ func (b *BackupService) Create(req *pb.CreateBackupRequest, stream grpc.ServerSt
 		return err
 	}
 	defer st.Close()
-	about := backup.About{NodeID: b.NodeID, CreatedBy: b.Version, Created: time.Now(), HasGeneratedKey: b.HasGeneratedKey}
+	about := backup.About{
+		NodeID: b.NodeID, CreatedBy: b.Version, Created: time.Now(),
+		HasGeneratedKey: b.HasGeneratedKey, Repository: b.BackupRepository,
+	}
 	if !req.GetPlaintext() {
 		about.Keys = b.BackupKeys
 	}

@@ -390,8 +390,10 @@ type BackupHeader struct {
 	EncryptionSalt  []byte `protobuf:"bytes,12,opt,name=encryption_salt,json=encryptionSalt,proto3" json:"encryption_salt,omitempty"`
 	// Of a full backup: whether its server used a generated operator key, which no backup holds. Absent before 0.11.0.
 	HasGeneratedKey *bool `protobuf:"varint,13,opt,name=has_generated_key,json=hasGeneratedKey,proto3,oneof" json:"has_generated_key,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Of a full backup: its server's --backup-to, where the receipts of later erasures are stored. Absent before 0.11.0.
+	Repository    string `protobuf:"bytes,14,opt,name=repository,proto3" json:"repository,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupHeader) Reset() {
@@ -513,6 +515,13 @@ func (x *BackupHeader) GetHasGeneratedKey() bool {
 		return *x.HasGeneratedKey
 	}
 	return false
+}
+
+func (x *BackupHeader) GetRepository() string {
+	if x != nil {
+		return x.Repository
+	}
+	return ""
 }
 
 // BackupTrailer ends a file.
@@ -676,7 +685,7 @@ const file_llm_memory_graph_v1_backup_proto_rawDesc = "" +
 	"\vBackupEntry\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x16\n" +
-	"\x06digest\x18\x03 \x01(\fR\x06digest\"\x95\x04\n" +
+	"\x06digest\x18\x03 \x01(\fR\x06digest\"\xb5\x04\n" +
 	"\fBackupHeader\x123\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1f.llm.memory.graph.v1.BackupKindR\x04kind\x12\x1d\n" +
 	"\n" +
@@ -693,7 +702,10 @@ const file_llm_memory_graph_v1_backup_proto_rawDesc = "" +
 	" \x01(\tR\tcreatedBy\x12*\n" +
 	"\x11encryption_key_id\x18\v \x01(\tR\x0fencryptionKeyId\x12'\n" +
 	"\x0fencryption_salt\x18\f \x01(\fR\x0eencryptionSalt\x12/\n" +
-	"\x11has_generated_key\x18\r \x01(\bH\x00R\x0fhasGeneratedKey\x88\x01\x01B\x14\n" +
+	"\x11has_generated_key\x18\r \x01(\bH\x00R\x0fhasGeneratedKey\x88\x01\x01\x12\x1e\n" +
+	"\n" +
+	"repository\x18\x0e \x01(\tR\n" +
+	"repositoryB\x14\n" +
 	"\x12_has_generated_key\"\xdd\x02\n" +
 	"\rBackupTrailer\x12\x18\n" +
 	"\arecords\x18\x01 \x01(\x04R\arecords\x12\x14\n" +
