@@ -33,7 +33,7 @@ type Sharing struct {
 	// a namespace, or are templates that may be the subject's. NearMissCount counts all.
 	NearMisses    []ListedRecord `json:"near_misses,omitempty"`
 	NearMissCount int64          `json:"near_miss_count,omitempty"`
-	// Gaps lists what the erasure could not examine, and an operator has to accept. It is stored from feature level 9 on.
+	// Gaps lists what the erasure could not examine, and an operator has to accept.
 	Gaps []ListedRecord `json:"gaps,omitempty"`
 	// Undecided counts the gaps, and the records of both lists that an operator has to decide. The erasure is incomplete
 	// until a later one finishes it.
@@ -47,7 +47,6 @@ type Sharing struct {
 
 // AtLevel8 returns a copy without the fields of later feature levels.
 func (s Sharing) AtLevel8() Sharing {
-	s.Gaps = nil
 	s.AlsoFinishes = nil
 	s.ToReview = slices.Clone(s.ToReview)
 	for i := range s.ToReview {

@@ -166,16 +166,19 @@ func TestAnUnsearchedArchiveKeepsAnErasureIncompleteUntilItIsAccepted(t *testing
 	o.wantState(first.Erasure, "done", 0)
 }
 
-func TestAnErasureAtLevel8StoresNoFieldOfLevel9(t *testing.T) {
+func TestAnErasureAtLevel8HasGapsButNoFieldOfLevel9(t *testing.T) {
 	t.Parallel()
 	f := startForgetfulAt(t, 8)
 	f.withUnmatched()
 	first := f.eraseNow(eraseUser("ada"))
-	if first.Unmatched == nil || first.Gaps != nil || len(first.ToReview) != 1 || first.ToReview[0].Cause != "" || !first.ToReview[0].IsQuote() {
+	if first.Unmatched == nil || len(first.Gaps) != 1 || len(first.ToReview) != 1 || first.ToReview[0].Cause != "" || !first.ToReview[0].IsQuote() {
 		t.Errorf("the receipt: %+v", first)
 	}
-	f.eraseNow(eraseUnnamed(first.Erasure))
+	second := f.eraseNow(eraseUnnamed(first.Erasure))
+	f.wantState(first.Erasure, "incomplete", 1)
+	f.eraseNow(keepAll(second.Erasure))
 	f.wantState(first.Erasure, "done", 0)
+	f.checkState()
 }
 
 func TestTheErasureOfASessionKeepsTheMarkerForItsCopies(t *testing.T) {

@@ -239,13 +239,19 @@ func TestMediaCostsSurviveExportArchivalAndExpiry(t *testing.T) {
 	a.checkState()
 }
 
-func TestMediaCountsAndPricesNeedLevel9(t *testing.T) {
+func TestMediaAreUnpricedBelowLevel9(t *testing.T) {
 	t.Parallel()
 	r := startOtherCluster(t, 8)
 	r.record(chatWithUsage("gpt-realtime", realtimeUsage))
 	r.record(imageToolCall(""))
 	r.record(speechCall("tts-1", "null"))
-	r.wantCost(0.0025)
+	withAudio := chatWithUsage("gemini-3-flash-preview", geminiAudioUsage)
+	withAudio["service_tier"] = "default"
+	r.record(withAudio)
+	got := must[*pb.UsageResponse](t)(r.usage().Usage(r.ctx(), &pb.UsageRequest{}))
+	if got.Total.GetCost() != 0.0025 || got.Total.UnpricedCalls != 4 || !strings.Contains(fmt.Sprint(got.Warnings), "cluster finalize") {
+		t.Errorf("got %v, want the text of the image tool's call as the only cost, four unpriced calls, and a warning", got)
+	}
 	price := &pb.ModelPrice{Model: "m", Input: new(0.0), Output: new(0.0), Media: &pb.MediaPrices{PerImage: new(1.0)}}
 	if _, err := r.usage().UpdatePrices(r.ctx(), &pb.UpdatePricesRequest{Prices: []*pb.ModelPrice{price}}); !strings.Contains(fmt.Sprint(err), "feature level 9") {
 		t.Errorf("got %v, want a refusal below level 9", err)

@@ -12,7 +12,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/stored"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/truncate"
 )
@@ -33,7 +32,7 @@ func (w *callWriter) storeOtherModels(response *pb.Node, c *request.Prepared) {
 	if c.Steps != nil {
 		steps = c.Steps.Others
 	}
-	if c.Choice == 0 && w.draft.HasLevel(txn.Level9) {
+	if c.Choice == 0 {
 		steps = slices.Concat(steps, message.ImageSteps(c.ImageTool, c.Tools, c.Reply))
 	}
 	counts := stored.IsCall(response) && !response.GetRecording().GetFolded()

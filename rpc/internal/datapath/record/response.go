@@ -434,12 +434,19 @@ func (w *callWriter) describeCall(modelCall *pb.ModelCall, c *request.Prepared) 
 		modelCall.TimeToFirstTokenMs = new(c.FirstToken.Milliseconds())
 	}
 	modelCall.Cost = cmp.Or(modelCall.Cost, c.Cost)
-	modelCall.ServiceTier = cmp.Or(modelCall.ServiceTier, c.ServiceTier)
+	tier, hasUncountedAudio := recorded.CutAudioMark(modelCall.ServiceTier)
+	modelCall.ServiceTier = cmp.Or(tier, c.ServiceTier)
 	modelCall.Host = message.Host(modelCall.Host, c.Host)
 	modelCall.HourCacheTokens = max(modelCall.HourCacheTokens, c.HourWrites)
 	modelCall.WebSearches = max(modelCall.WebSearches, message.BilledSearches(c.Model, c.WebSearches, c.Reply, c.Usage))
+	media := c.BilledMedia()
 	if w.draft.HasLevel(txn.Level9) {
-		modelCall.Media = message.HighestMedia(modelCall.Media, c.BilledMedia())
+		modelCall.Media = message.HighestMedia(modelCall.Media, media)
+	} else if media.GetHasAudio() || media.GetAudioInputTokens()+media.GetAudioOutputTokens() > 0 {
+		hasUncountedAudio = true
+	}
+	if hasUncountedAudio && modelCall.Media == nil {
+		modelCall.ServiceTier += recorded.AudioMark
 	}
 }
 

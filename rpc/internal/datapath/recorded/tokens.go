@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"strconv"
+	"strings"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -20,6 +21,15 @@ const (
 	searchInputMetadata = "usage_search_input"
 	largestStepMetadata = "usage_largest_step"
 )
+
+// AudioMark ends the service tier of a call whose audio could not be counted below feature level 9, so that it does not get
+// the price of text. No other field would do: at that level the usage index must have the same rows as in release 0.10.0.
+const AudioMark = "+audio"
+
+// CutAudioMark returns a stored service tier without [AudioMark], and reports whether it had that.
+func CutAudioMark(stored string) (tier string, isMarked bool) {
+	return strings.CutSuffix(stored, AudioMark)
+}
 
 // PricingMetadata returns the custom metadata for a response whose price does not follow from its whole input. searchInput
 // is that of [message.SearchInput], and steps may be nil.

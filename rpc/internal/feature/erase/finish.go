@@ -72,7 +72,7 @@ func (p *erasurePlan) decideList(st *txn.Snapshot, d *pb.ErasureDecision, isDryR
 	}
 	p.Subject = receipt.Subject(p.Salt, "finish "+d.ErasureId)
 	p.draft.Finishes = d.ErasureId
-	if p.level >= gapsLevel {
+	if p.level >= causesLevel {
 		p.draft.AlsoFinishes = known.finishedBy(d.ErasureId)
 	}
 	p.verdicts, err = decide(st, l, d)

@@ -195,7 +195,7 @@ func (e Graph) Now() erasure.State {
 	sys := e.service.Machine.Store().System()
 	now := erasure.State{
 		Index: sys.Applied, Digest: fsm.Digest(sys), Cluster: sys.ClusterID, Lineage: fmt.Sprintf("%08x", sys.Lineage),
-		Revision: uint64(fsm.Revision(sys)), Secret: sys.Key[:], FeatureLevel: sys.FeatureLevel,
+		Revision: uint64(fsm.Revision(sys)), Secret: sys.Key[:],
 	}
 	if sys.Base > 0 {
 		now.Before = sys.Base - fsm.RevisionLeap/2

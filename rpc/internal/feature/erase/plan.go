@@ -32,9 +32,8 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/erase/erasure"
 )
 
-// gapsLevel is the feature level from which an erasure stores its gaps, the causes of its entries, and all erasures that
-// it finishes.
-const gapsLevel = 9
+// causesLevel is the feature level from which an erasure stores the causes of its entries, and all erasures that it finishes.
+const causesLevel = 9
 
 // An erasurePlan is an erasure while its records are being selected.
 type erasurePlan struct {
@@ -80,7 +79,7 @@ func (p *erasurePlan) record() *logpb.Erasure {
 
 // withCause returns an entry with its cause, if the cluster stores causes.
 func (p *erasurePlan) withCause(r receipt.ListedRecord, cause receipt.Cause) receipt.ListedRecord {
-	if p.level >= gapsLevel {
+	if p.level >= causesLevel {
 		r.Cause = cause
 	}
 	return r
@@ -121,9 +120,7 @@ func (p *erasurePlan) addSubject(st *txn.Snapshot, s ownership.Subject, key, val
 	if s.Matcher.Unmatched > 0 {
 		p.draft.Unmatched = receipt.NewUnmatched(strings.Join(subject.Keys(key), " or "), s.Matcher.Unmatched)
 		refusal.Reason, refusal.Message = "SUBJECT_MASKED", "nothing matches, but "+p.draft.Unmatched.Warning
-		if p.level >= gapsLevel {
-			p.draft.Gaps = append(p.draft.Gaps, p.draft.Unmatched.Gap())
-		}
+		p.draft.Gaps = append(p.draft.Gaps, p.draft.Unmatched.Gap())
 	}
 	if p.isEmpty() && p.draft.ToReviewCount == 0 {
 		refusal.Message += p.nearMissHint()

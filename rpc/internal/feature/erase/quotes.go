@@ -101,7 +101,7 @@ func (p *erasurePlan) addSearchGaps() {
 	if p.draft.SearchSkipped {
 		p.draft.Gaps = append(p.draft.Gaps, receipt.SkippedSearch())
 	}
-	if p.draft.Unsearched > 0 && p.level >= gapsLevel {
+	if p.draft.Unsearched > 0 {
 		p.draft.Gaps = append(p.draft.Gaps, receipt.PartialSearch(p.draft.Unsearched))
 	}
 }

@@ -160,7 +160,7 @@ func newReplayPlan(st *txn.Snapshot, r receipt.Receipt, t graph.Tenant) replayPl
 	p.draft.Unmatched = r.Unmatched
 	p.draft.Marks = r.Marks
 	p.draft.Sharing = r.Sharing
-	if p.level < gapsLevel {
+	if p.level < causesLevel {
 		p.draft.Sharing = r.AtLevel8()
 	}
 	// The worker stores no marks for a resolved erasure. Once the original marks have expired, new marks would refuse

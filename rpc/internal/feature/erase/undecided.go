@@ -133,7 +133,7 @@ func (a remover) storeList(ctx context.Context, p *erasurePlan, l list) error {
 	})
 	for some := range slices.Chunk(missing, entriesPerNode) {
 		part := &pb.UndecidedList{ErasureId: p.Name, Records: some}
-		if p.level >= gapsLevel {
+		if p.level >= causesLevel {
 			part.EarlierErasureIds = p.draft.Earlier()
 		}
 		kind := &pb.Recording_Undecided{Undecided: part}

@@ -5,6 +5,7 @@ package usage
 import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/recorded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/feature/usage/prices"
 )
 
@@ -27,6 +28,10 @@ func (p *Pricer) line(c cell, dayBucket int64) line {
 	}
 	if c.class() != callClass {
 		return line{isTool: c.tool != "", score: c.score, label: c.label}
+	}
+	if tier, isMarked := recorded.CutAudioMark(c.serviceTier); isMarked {
+		c.serviceTier = prices.NormalServiceTier(tier)
+		c.media = prices.OnlyUncountedAudio
 	}
 	rate, name := p.rates.Rate(prices.Call{
 		Host: c.host, Model: c.model, ServiceTier: c.serviceTier, TierSize: c.size, Day: dayBucket, Media: c.media,

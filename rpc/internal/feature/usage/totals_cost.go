@@ -105,7 +105,7 @@ func (t *tally) tierWarnings() (warnings []string) {
 		}
 		if l.lacks == prices.Breakdown && sum.counters[count] > sum.counters[withoutTokens] {
 			warnings = append(warnings, fmt.Sprintf("calls of %q do not say which of their tokens are audio or images, so they are unpriced; "+
-				"record the provider's whole usage", l.model))
+				"record the provider's whole usage, and run `memory-graph cluster finalize` after an upgrade", l.model))
 		} else if l.lacks != "" && l.lacks != prices.Breakdown {
 			warnings = append(warnings, fmt.Sprintf("calls of %q are unpriced, because their audio or images have no price; "+
 				"set one with `memory-graph price set --%s`", l.model, l.lacks))

@@ -18,8 +18,6 @@ import (
 )
 
 const (
-	// attemptsLevel is the feature level that stores the count.
-	attemptsLevel     = 9
 	maxFailedSearches = 3
 	// uncountTimeout is how long a former leader tries to take its counts back, and how long the next one waits for that.
 	uncountTimeout = 3 * time.Second
@@ -55,9 +53,6 @@ func withAttempts(e *logpb.Erasure, count int) *logpb.Erasure {
 
 // countAttempt counts a search for some erasures, and replaces them by their new states.
 func (w *Worker) countAttempt(ctx context.Context, erasures []*logpb.Erasure) error {
-	if w.Graph.Now().FeatureLevel < attemptsLevel {
-		return nil
-	}
 	for i, e := range erasures {
 		if w.attempts.isOpen(e) {
 			continue

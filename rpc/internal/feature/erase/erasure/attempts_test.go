@@ -19,7 +19,6 @@ import (
 // A searchingCluster stores only erasures, and takes none beyond its search.
 type searchingCluster struct {
 	Graph
-	level uint32
 	// outcome is the end of a search that includes the erasure "ada". Others succeed.
 	outcome func(context.Context) error
 
@@ -32,8 +31,8 @@ type searchingCluster struct {
 	searches []string
 }
 
-func newSearchingCluster(level uint32, names ...string) *searchingCluster {
-	c := &searchingCluster{level: level}
+func newSearchingCluster(names ...string) *searchingCluster {
+	c := &searchingCluster{}
 	for _, name := range names {
 		e := &logpb.Erasure{Name: name, Step: deleting}
 		Draft{MaskedSubject: []byte(name)}.Store(e)
@@ -42,7 +41,7 @@ func newSearchingCluster(level uint32, names ...string) *searchingCluster {
 	return c
 }
 
-func (c *searchingCluster) Now() State { return State{FeatureLevel: c.level} }
+func (c *searchingCluster) Now() State { return State{} }
 
 func (c *searchingCluster) Version() uint64 {
 	c.mu.Lock()
@@ -113,7 +112,7 @@ func hang(ctx context.Context) error {
 
 func TestASearchThatKeepsEndingItsLeaderIsSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newSearchingCluster(attemptsLevel, "ada", "bob")
+		c := newSearchingCluster("ada", "bob")
 		c.outcome = hang
 		for range 5 {
 			c.lead(t, true)
@@ -134,25 +133,21 @@ func TestASearchThatKeepsEndingItsLeaderIsSkipped(t *testing.T) {
 func TestASearchCountsOnlyIfItsLeaderDies(t *testing.T) {
 	fail := func(context.Context) error { return errors.New("the disk is unreadable") }
 	for name, tc := range map[string]struct {
-		level   uint32
 		outcome func(context.Context) error
-		dies    bool
 		problem string
-		search  string
 	}{
-		"a transfer or a shutdown": {attemptsLevel, hang, false, "", "[ada1 bob1]"},
-		"an error":                 {attemptsLevel, fail, false, "the disk is unreadable", "[ada1 bob1]"},
-		"an earlier level":         {attemptsLevel - 1, hang, true, "", "[ada0 bob0]"},
+		"a transfer or a shutdown": {hang, ""},
+		"an error":                 {fail, "the disk is unreadable"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newSearchingCluster(tc.level, "ada", "bob")
+				c := newSearchingCluster("ada", "bob")
 				c.outcome = tc.outcome
 				for range 5 {
-					c.lead(t, tc.dies)
+					c.lead(t, false)
 				}
-				if got := slices.Compact(slices.Clone(c.searches)); len(c.searches) < 5 || !slices.Equal(got, []string{tc.search}) {
-					t.Errorf("searches: got %v, want only %s", c.searches, tc.search)
+				if got := slices.Compact(slices.Clone(c.searches)); len(c.searches) < 5 || !slices.Equal(got, []string{"[ada1 bob1]"}) {
+					t.Errorf("searches: got %v, want only first attempts", c.searches)
 				}
 				if e := c.erasures[0]; DraftOf(e).Phase() != Searching || DraftOf(e).SearchAttempts != 0 || e.Problem != tc.problem {
 					t.Errorf("got %v", e)
@@ -164,7 +159,7 @@ func TestASearchCountsOnlyIfItsLeaderDies(t *testing.T) {
 
 func TestACountedSearchServesAllErasuresOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newSearchingCluster(attemptsLevel, "bob", "cleo")
+		c := newSearchingCluster("bob", "cleo")
 		c.lead(t, true)
 		if !slices.Equal(c.searches, []string{"[bob1 cleo1]"}) {
 			t.Errorf("searches: got %v", c.searches)

@@ -72,8 +72,7 @@ type State struct {
 	// revision from before the restore, and below those of other graphs restored from the same backup.
 	Revision, Before uint64
 	// Secret is the cluster's secret.
-	Secret       []byte
-	FeatureLevel uint32
+	Secret []byte
 }
 
 // A Member is one node of the cluster.

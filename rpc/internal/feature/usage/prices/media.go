@@ -47,6 +47,9 @@ type Media string
 // uncountedAudio begins the Media of a call whose input has audio that its usage does not count apart.
 const uncountedAudio = "?"
 
+// OnlyUncountedAudio is the Media of such a call if it counts no other unit either.
+const OnlyUncountedAudio Media = uncountedAudio + ":"
+
 // MediaOf returns the Media of a call with some counts.
 func MediaOf(counts [NumUnits]int64, stated *pb.MediaUsage) Media {
 	var used []byte
