@@ -92,6 +92,18 @@ func (r *chatRecorder) chooseKey(chat *records.Chat, candidates []*translatedCha
 	return key
 }
 
+// markIfExternal tells the server that a live call with the key of a chat may be of another conversation. That is so unless the
+// file is the application's own history, or the key is unique.
+func (r *chatRecorder) markIfExternal(c *translatedChat) {
+	_, isUUID := records.UUIDText(c.key)
+	if r.run.options.AsCalls || c.key != c.chat.ID || isUUID {
+		return
+	}
+	for _, a := range c.answers {
+		a.ChatCall().SessionMetadata[recorded.ImportExternalMetadata] = "true"
+	}
+}
+
 // withResults returns key unless it is taken, and otherwise adds the results of an answer's tools to the digest in its suffix.
 // Two runs of an agent on one task may have the same first exchange, and so the same suffix, and differ only in those results.
 func withResults(key, taken string, a *answer) string {

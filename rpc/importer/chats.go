@@ -103,6 +103,7 @@ func (r *chatRecorder) newEvents(g sourcedGraph, found storedConversation) []rec
 	c := r.translate(g, found)
 	r.leaveEarlierChat(c, found.chats)
 	r.leaveStoredCalls(c)
+	r.markIfExternal(c)
 	var events []records.Event
 	for _, a := range c.answers {
 		a.Source = g.source

@@ -14,6 +14,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/types/known/structpb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
@@ -124,7 +125,8 @@ func TestAnAnswerIDThatTwoChatsHaveIsRefused(t *testing.T) {
 	ask := func() []error {
 		_, context := r.calls().GetContext(r.ctx(), &pb.GetContextRequest{ResponseId: "m2"})
 		_, why := graphgrpc.NewProvenanceServiceClient(r.conn).Provenance(r.ctx(), &pb.ProvenanceRequest{NodeId: "m2"})
-		return []error{context, why}
+		_, score := graphgrpc.NewScoreServiceClient(r.conn).Put(r.ctx(), &pb.Score{Name: "n", Value: structpb.NewNumberValue(1), CallId: "m2"})
+		return []error{context, why, score}
 	}
 	r.importChats(fmt.Sprintf(chat, "chat-a", "Noon."), importer.Options{})
 	for _, err := range ask() {

@@ -372,7 +372,7 @@ func (c *callChain) sessionMetadata(isFirst bool) map[string]string {
 	if isFirst {
 		pairs = append(pairs, pairsOf(all, required...)...)
 	}
-	return callMetadata(pairs)
+	return markableMetadata(pairs)
 }
 
 // idKey returns the metadata key under which the session has the id of its conversation, or gets it.

@@ -65,7 +65,7 @@ func logCall(s *records.Session, where string, c *Conversation, call modelCall, 
 		Model:        truncate.Bytes(cmp.Or(answer.Model, call.settings.Model), graph.MaxNameBytes),
 		Agent:        truncate.Bytes(answer.agent, graph.MaxNameBytes),
 		FinishReason: truncate.Bytes(answer.finish, graph.MaxNameBytes), Error: answer.failure,
-		SessionMetadata: callMetadata(append([]records.Pair{records.Entry(records.FormatKey, s.FormatName)}, session...)),
+		SessionMetadata: markableMetadata(append([]records.Pair{records.Entry(records.FormatKey, s.FormatName)}, session...)),
 		Metadata:        callMetadata(metadata),
 		Host:            answer.host, ServiceTier: answer.billedUsage().SpecialTier(),
 	}
@@ -252,8 +252,17 @@ func jsonValue(raw json.RawMessage) *structpb.Value {
 
 // callMetadata returns pairs within the limits of RecordCall.
 func callMetadata(pairs []records.Pair) map[string]string {
-	const maxEntries, maxBytes = 60, 8 << 10
+	return fitMetadata(pairs, recorded.MaxMetadataEntries)
+}
+
+// markableMetadata is callMetadata for a session. It leaves room for the marks import_undated and import_external.
+func markableMetadata(pairs []records.Pair) map[string]string {
+	const marks = 2
+	return fitMetadata(pairs, recorded.MaxMetadataEntries-marks)
+}
+
+func fitMetadata(pairs []records.Pair, maxEntries int) map[string]string {
 	m := map[string]string{}
-	records.FitMetadata(m, pairs, maxEntries, maxBytes)
+	records.FitMetadata(m, pairs, maxEntries, recorded.MaxMetadataBytes)
 	return m
 }

@@ -19,6 +19,9 @@ const ImportOriginMetadata = "import_origin"
 // ImportUndatedMetadata marks a session whose file has latencies but no times, so that the importer made the times up.
 const ImportUndatedMetadata = "import_undated"
 
+// ImportExternalMetadata marks a chat whose session key an unrelated conversation of the application may have too.
+const ImportExternalMetadata = "import_external"
+
 // DerivedCallPrefix begins the id of an imported call that has none in its file.
 const DerivedCallPrefix = "import-"
 

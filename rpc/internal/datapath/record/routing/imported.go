@@ -1,8 +1,9 @@
 package routing
 
 // An imported chat has its file's id as its session key, and the file may be a data set or another program's export. If Bob's
-// application then uses the key "chat-17", his call must not make him the owner of a stranger's chat. So it begins a new
-// session with that key, unless it shows that it continues the chat. The chat's own file still continues the chat.
+// application then uses the key "chat-17", his call must not join a stranger's chat, even if it names no user: a later call or
+// span may name him, and make him the owner. So it begins a new session with that key, unless it shows that it continues the
+// chat. The chat's own file still continues the chat. The importer marks the chats to which this applies.
 
 import (
 	"slices"
@@ -23,27 +24,27 @@ func OfKey(d *txn.Draft, c *request.Prepared) *txn.Session {
 		return nil
 	case c.IsFromChat():
 		return sessionOfChat(d, c, newest)
-	case wouldClaimChat(d, c, newest) && !continuesChat(d, c, newest):
+	case isUnclaimedChat(d, newest) && !namesOwner(d, c, newest) && !continuesChat(d, c, newest):
 		return nil
 	}
 	return newest
 }
 
-// wouldClaimChat reports whether a call would give a new user to a session that has only an imported chat.
-func wouldClaimChat(d *txn.Draft, c *request.Prepared, s *txn.Session) bool {
-	return isImported(d.Node(s.ID)) && bringsNewUser(d, c, s) && hasOnlyChat(d, s)
+// isUnclaimedChat reports whether a session has only an imported chat that may be a stranger's.
+func isUnclaimedChat(d *txn.Draft, s *txn.Session) bool {
+	return isExternal(d.Node(s.ID)) && hasOnlyChat(d, s)
 }
 
-func isImported(session *pb.Node) bool {
-	return session.GetSession().GetMetadata()[recorded.ImportFormatMetadata] != ""
+func isExternal(session *pb.Node) bool {
+	return session.GetSession().GetMetadata()[recorded.ImportExternalMetadata] != ""
 }
 
-// bringsNewUser reports whether a call names a user whom a session does not have.
-func bringsNewUser(d *txn.Draft, c *request.Prepared, s *txn.Session) bool {
-	if !d.HasNamedUser(s.ID) {
-		return c.NamesUser()
+// namesOwner reports whether a call names the user of a session.
+func namesOwner(d *txn.Draft, c *request.Prepared, s *txn.Session) bool {
+	if !c.NamesUser() || !d.HasNamedUser(s.ID) {
+		return false
 	}
-	return !c.UserInMetadata && NamesOtherUser(d, s.ID, c) // a user in the metadata may be another name of the same one
+	return c.UserInMetadata || !NamesOtherUser(d, s.ID, c) // a user in the metadata may be another name of the same one
 }
 
 // hasOnlyChat reports whether a session ends with the messages of an imported chat, and so no live call has continued it.
@@ -90,17 +91,18 @@ func sessionOfPrevious(d *txn.Draft, c *request.Prepared) *txn.Session {
 	return latest(d, d.Session(d.Newest(recorded.CallKey(c.PreviousCallID, 0)).GetSessionId()))
 }
 
-// sessionOfChat returns the newest session with the key of an imported answer, unless a user has begun that one beside the chat.
+// sessionOfChat returns the newest session with the key of an imported answer, unless live calls have begun that one beside the chat.
 func sessionOfChat(d *txn.Draft, c *request.Prepared, newest *txn.Session) *txn.Session {
 	isOfOtherUser := d.HasNamedUser(newest.ID) && (!c.NamesUser() || NamesOtherUser(d, newest.ID, c))
-	if !isOfOtherUser {
+	mayBeOfApplication := c.SessionMetadata[recorded.ImportExternalMetadata] != "" && !isExternal(d.Node(newest.ID))
+	if !isOfOtherUser && !mayBeOfApplication {
 		return newest
 	}
 	previous := sessionOfPrevious(d, c)
 	for n := range d.Lookup(c.SessionKeys[0], txn.MaxCandidates) {
 		s := latest(d, d.Session(n.Id))
 		mayHaveChat := previous == nil || previous == s
-		if mayHaveChat && isImported(n) && !Continues(d, newest, n.Id) {
+		if mayHaveChat && isExternal(n) && !Continues(d, newest, n.Id) {
 			return s
 		}
 	}
