@@ -102,16 +102,20 @@ func (e earlierChat) hasAll() bool {
 
 // leaveEarlierChat marks the events of a chat that an earlier release has stored, and refuses those that cannot follow them.
 func (r *chatRecorder) leaveEarlierChat(c *translatedChat, sessions []*records.StoredSession) {
-	var best *earlierChat
+	var same []earlierChat
 	groups := groupBy(sessions, func(s *records.StoredSession) string { return cmp.Or(s.Metadata[recorded.ImportOriginMetadata], s.ID) })
 	for _, m := range groups {
-		e := compareWithEarlier(c, m)
-		if e.isSame() && (best == nil || len(e.has) > len(best.has)) {
-			best = &e
+		if e := compareWithEarlier(c, m); e.isSame() {
+			same = append(same, e)
 		}
 	}
-	if best == nil {
+	if same == nil {
+		c.proposeExpiredResponses()
 		return
+	}
+	best := slices.MaxFunc(same, func(a, b earlierChat) int { return cmp.Compare(len(a.has), len(b.has)) })
+	for _, other := range same {
+		best = best.joinedWith(other)
 	}
 	first := best.sessions[0].ID
 	r.run.recorder.session(first)
@@ -123,6 +127,30 @@ func (r *chatRecorder) leaveEarlierChat(c *translatedChat, sessions []*records.S
 	}
 	if added > 0 {
 		r.notes.add(c.source, secondSessionNote, first)
+	}
+}
+
+// joinedWith adds the sessions of other if they have further answers. Earlier releases cut a large table every 100,000 rows, and
+// made a session of each part of a conversation.
+func (e earlierChat) joinedWith(other earlierChat) earlierChat {
+	isFurther := func(a *answer) bool { return other.has[a] != nil && e.has[a] == nil }
+	if !slices.ContainsFunc(e.of.answers, isFurther) {
+		return e
+	}
+	both := storedMessages{name: e.name}
+	for _, s := range slices.Concat(e.sessions, other.sessions) {
+		both.add(s)
+	}
+	return compareWithEarlier(e.of, both)
+}
+
+// proposeExpiredResponses gives each new, undated answer the id that an earlier release derived for its response. If that
+// response has expired, nothing else may show the server that its totals have the answer.
+func (c *translatedChat) proposeExpiredResponses() {
+	for _, a := range c.answers {
+		if a.Turn != nil && a.call == nil && a.Time == nil {
+			a.Answer.ResponseId = a.Turn.Response.Id
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ package apitest
 import (
 	"fmt"
 	"maps"
+	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -133,6 +134,30 @@ func TestAnExpiredChatWithoutAnIDCountsOnceAfterItHasGrown(t *testing.T) {
 		a.wantCountedCalls("grown", 2)
 		chatRig{a.rig}.importChats(chat("bob", 3), importer.Options{})
 		a.wantCountedCalls("of another user", 5)
+	}
+}
+
+// The export is what release 0.10.0 made of the file. Three of its four chats are undated, and one of those has no id.
+func TestTheExpiredChatsOfAnEarlierReleaseCountOnce(t *testing.T) {
+	t.Parallel()
+	read := func(name string) string {
+		return string(must[[]byte](t)(os.ReadFile("testdata/import/earlier-chats/" + name)))
+	}
+	for _, archived := range []bool{false, true} {
+		a := startArchiveRigAt(t, fsm.FeatureLevel)
+		a.importFile(read("export.jsonl"), false)
+		if archived {
+			a.archiveEverySession()
+		}
+		for range 2 {
+			a.expireEverySession()
+			if got, reports := (chatRig{a.rig}).importChats(read("chats.jsonl"), importer.Options{}); got.Warnings > 0 {
+				t.Errorf("got the reports %q", reports)
+			}
+			a.wantCountedCalls("imported again", 4)
+		}
+		chatRig{a.rig}.importChats(`{"messages":[{"role":"user","content":"Hey"},{"role":"assistant","content":"Hello"}]}`, importer.Options{})
+		a.wantCountedCalls("another chat", 5)
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/dedup"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/folded"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/matching"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/request"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/record/routing"
@@ -63,6 +64,9 @@ func (p *planner) call(reported *request.Call, result *Result) error {
 	}
 	if c.Aside {
 		keepUpdatedAt(d.Steps[first:])
+	}
+	if c.ResponseID != "" && report.Known == nil {
+		folded.MarkIfExpiredAs(d, response, c.ResponseID)
 	}
 	result.describe(response, report)
 	if report.Known != nil {
@@ -136,7 +140,7 @@ func (p *planner) locate(c *request.Prepared, result *Result) (*txn.Session, *de
 	}
 	if id := report.LikelyDuplicateOf; id != "" {
 		result.Warnings = append(result.Warnings, recorded.DuplicateWarning(id))
-	} else if c.ResponseID != "" && report.Known == nil {
+	} else if report.Known == nil && stored.Call(d.Node(c.ResponseID)) != nil {
 		result.Warn(recorded.DuplicateReason, "an answer was stored beside a similar one, and both count; "+
 			"if they are one, delete the imported session, and import only the right file")
 	}

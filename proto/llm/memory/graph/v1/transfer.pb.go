@@ -463,7 +463,7 @@ type ImportAnswer struct {
 	// The time of the user message that ends the input; by default the start of the call.
 	PromptTime *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=prompt_time,json=promptTime,proto3" json:"prompt_time,omitempty"`
 	// A stored response of the conversation that the importer takes for this answer. It is used if neither an id nor the position
-	// identifies one.
+	// identifies one. If a response with this id and text has expired, the answer does not count again.
 	ResponseId string `protobuf:"bytes,4,opt,name=response_id,json=responseId,proto3" json:"response_id,omitempty"`
 	// response_id is an earlier state of this answer, from a log that has grown since. Its output is replaced.
 	Completes bool `protobuf:"varint,5,opt,name=completes,proto3" json:"completes,omitempty"`

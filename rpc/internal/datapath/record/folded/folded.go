@@ -71,6 +71,20 @@ func MarkImported(snap *txn.Snapshot, nodes []*pb.Node) error {
 	return d.Err
 }
 
+// MarkIfExpiredAs marks the planned response of an undated chat if it has expired under another node id. Releases before 0.11.0
+// derived that id from the file, and left no other digest of a chat without a conversation id.
+func MarkIfExpiredAs(d *txn.Draft, response *pb.Node, id string) {
+	if !hasDigests(d) {
+		return
+	}
+	r := response.GetResponse()
+	undated := &pb.ResponseNode{Content: r.GetContent(), TokenUsage: r.GetTokenUsage()}
+	earlier := &pb.Node{Id: id, Type: stored.ResponseType, NodeData: &pb.Node_Response{Response: undated}}
+	if isAnyStored(d, identify(d, earlier).sought) {
+		response.Recording.Folded = true
+	}
+}
+
 func hasDigests(d *txn.Draft) bool {
 	count, err := d.View.CountNodes(0, stored.FoldedType)
 	return d.OK(err) && count > 0
