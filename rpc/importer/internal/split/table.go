@@ -56,8 +56,6 @@ var expectedColumns = []string{"expected", "expectedoutput", "expectedanswer", "
 func FindHeader(begin []byte, stated *input.Columns) (best TableHeader) {
 	end := bytes.IndexAny(begin, "\r\n")
 	cr := end >= 0 && begin[end] == '\r' && !bytes.HasPrefix(bytes.TrimLeft(begin[end:], "\r"), []byte("\n"))
-	usual := slices.Concat(UsualColumns(), expectedColumns)
-	plain := strings.NewReplacer("_", "", " ", "", "-", "")
 	for _, comma := range []byte(",;\t|") {
 		in := &csv.Reader{In: bufio.NewReader(bytes.NewReader(begin)), Comma: comma, CR: cr, Spaced: true}
 		for range maxTitleRows + 1 {
@@ -66,20 +64,8 @@ func FindHeader(begin []byte, stated *input.Columns) (best TableHeader) {
 				break
 			}
 			h := TableHeader{comma: comma, cr: cr, line: line}
-			seen := map[string]bool{"": true}
 			h.spaced = in.Skipped > 0 && in.Skipped >= len(record)/2
-			for _, name := range record {
-				name = strings.Trim(strings.TrimSpace(name), textfile.BOM)
-				h.Columns = append(h.Columns, name)
-				name = plain.Replace(strings.ToLower(name))
-				if !seen[name] {
-					seen[name] = true
-					h.Named++
-					if slices.Contains(usual, name) || stated.Has(name) {
-						h.Known++
-					}
-				}
-			}
+			h.setColumns(record, stated)
 			if h.better(best) {
 				best = h
 			}
@@ -88,6 +74,28 @@ func FindHeader(begin []byte, stated *input.Columns) (best TableHeader) {
 	best.required = requiredFields(best.Columns, stated)
 	return best
 }
+
+// setColumns takes a row as the names of the columns, and counts the distinct and the known ones.
+func (h *TableHeader) setColumns(record []string, stated *input.Columns) {
+	usual := slices.Concat(UsualColumns(), expectedColumns)
+	withoutSeparators := strings.NewReplacer("_", "", " ", "", "-", "")
+	seen := map[string]bool{"": true}
+	for _, field := range record {
+		name := columnName(field)
+		h.Columns = append(h.Columns, name)
+		plain := withoutSeparators.Replace(strings.ToLower(name))
+		if seen[plain] {
+			continue
+		}
+		seen[plain] = true
+		h.Named++
+		if slices.Contains(usual, plain) || stated.Has(plain) {
+			h.Known++
+		}
+	}
+}
+
+func columnName(field string) string { return strings.Trim(strings.TrimSpace(field), textfile.BOM) }
 
 // requiredFields counts the columns up to the last one that says what was written, by whom, where or when. A shorter row
 // was cut off, or broken by a line end without quotes. If no such column is known, all that have a name are required.
@@ -147,9 +155,7 @@ func (t *Table) Next(problem func(where, format string, args ...any)) (record []
 	filled := func(fields []string) bool {
 		return slices.ContainsFunc(fields, func(f string) bool { return !blank(f) })
 	}
-	same := func(field, name string) bool {
-		return strings.Trim(strings.TrimSpace(field), textfile.BOM) == name
-	}
+	same := func(field, name string) bool { return columnName(field) == name }
 	for {
 		record, line, err := t.in.Next()
 		where := t.Position(line)
@@ -158,7 +164,7 @@ func (t *Table) Next(problem func(where, format string, args ...any)) (record []
 		switch {
 		case err != nil && !errors.As(err, &fault):
 			return nil, "", err
-		case line <= t.line:
+		case line <= t.line: // a title row, or the header
 		case err != nil:
 			problem(where, "%v", fault)
 		case !filled(record), slices.EqualFunc(record, t.Columns, same):

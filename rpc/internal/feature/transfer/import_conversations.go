@@ -64,7 +64,10 @@ func checkConversation(field string, c *pb.ImportConversation) error {
 // conversationResult returns the result for one conversation. sessionsWithID are the imported sessions that have its id
 // in their metadata, oldest first.
 func conversationResult(d *txn.Draft, c *pb.ImportConversation, sessionsWithID []importedSession) *pb.ImportConversationResult {
-	result := &pb.ImportConversationResult{CallSessionIds: callSessions(d, c, sessionsWithID)}
+	result := &pb.ImportConversationResult{
+		CallSessionIds: callSessions(d, c, sessionsWithID),
+		SessionIds:     earlierChats(d, c, sessionsWithID),
+	}
 	if at := erased.ConversationAt(d, c); !at.IsZero() {
 		result.ErasedAt = timestamppb.New(at)
 	}
@@ -74,22 +77,27 @@ func conversationResult(d *txn.Draft, c *pb.ImportConversation, sessionsWithID [
 		result.ExpiredBefore = timestamppb.New(d.Snap.Now.AddDate(0, 0, -int(p.Days)))
 		result.ExpiresByMessage = p.PerCall || p.Level == retention.GDPR
 	}
+	return result
+}
+
+// earlierChats returns the ids of the sessions that releases before 0.11.0 may have made of a conversation: those with its id,
+// newest first, and then the successors of its own session.
+func earlierChats(d *txn.Draft, c *pb.ImportConversation, sessionsWithID []importedSession) (ids []string) {
 	for _, s := range slices.Backward(sessionsWithID) {
-		if s.isChat && len(result.SessionIds) < maxContinued && s.mayBelongTo(d.Snap.Digester(), c.User) {
-			result.SessionIds = append(result.SessionIds, s.id)
+		if s.isChat && len(ids) < maxContinued && s.mayBelongTo(d.Snap.Digester(), c.User) {
+			ids = append(ids, s.id)
 		}
 	}
-	// The successors have their own limit, in addition to the chats above.
-	limit := len(result.SessionIds) + maxContinued
+	limit := len(ids) + maxContinued
 	for n, err := range stored.Lookup(d.Snap.Graph, recorded.SuccessorKey(c.SessionId)) {
-		if !d.OK(err) || len(result.SessionIds) == limit {
+		if !d.OK(err) || len(ids) == limit {
 			break
 		}
 		if isImportedChat(n.Node) {
-			result.SessionIds = append(result.SessionIds, n.Id)
+			ids = append(ids, n.Id)
 		}
 	}
-	return result
+	return ids
 }
 
 // callSessions returns the sorted ids of the sessions in which the answers of a conversation may be stored as calls. It
@@ -123,8 +131,8 @@ func callSessions(d *txn.Draft, c *pb.ImportConversation, sessionsWithID []impor
 	return ids
 }
 
-// isImportedChat reports whether a session was imported as nodes and edges. The sessions of an imported request log are
-// written by the recorder instead, which gives each a key id.
+// isImportedChat reports whether a session was imported as nodes and edges, as releases before 0.11.0 did with chats. The
+// recorder writes all other imported sessions, and gives each a key id.
 func isImportedChat(n *pb.Node) bool {
 	return n.GetSession().GetMetadata()[recorded.ImportFormatMetadata] != "" && n.GetRecording().GetKeyId() == nil
 }

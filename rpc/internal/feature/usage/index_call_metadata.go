@@ -1,6 +1,7 @@
 package usage
 
-// This file keeps daily totals for each entry of call metadata.
+// This file keeps daily totals for each entry of call metadata, so that the cost of team=search is read from one row for each day
+// and cell, and not from every call.
 
 import (
 	"iter"

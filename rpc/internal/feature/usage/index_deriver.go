@@ -32,14 +32,15 @@ type deriver struct {
 }
 
 func newDeriver(view graph.View) *deriver {
-	agents, err := view.CountNodes(0, agentType)
-	templates, otherErr := view.CountNodes(0, templateType)
+	agents, agentsErr := view.CountNodes(0, agentType)
+	templates, templatesErr := view.CountNodes(0, templateType)
 	scores, scoresErr := view.CountNodes(0, scoreType)
 	removed := map[graph.Position]bool{}
 	return &deriver{
 		view: view, removed: removed, analyzer: promptcache.NewAnalyzer(view, removed),
 		cells: map[graph.Position]cell{}, targets: map[scoreTarget]*contribution{}, metadata: map[graph.Position]indexedMetadata{},
-		hasAgents: agents > 0, hasTemplates: templates > 0, hasScores: scores > 0, err: cmp.Or(err, otherErr, scoresErr),
+		hasAgents: agents > 0, hasTemplates: templates > 0, hasScores: scores > 0,
+		err: cmp.Or(agentsErr, templatesErr, scoresErr),
 	}
 }
 
@@ -111,13 +112,9 @@ func (d *deriver) callContribution(session, at graph.Position, n *pb.Node) *cont
 	switch tool := n.GetToolInvocation(); {
 	case tool != nil && !n.GetRecording().GetInferred():
 		f.call = d.neighbor(graph.EdgeWalk{Node: at, Type: invokes, Incoming: true})
-		var cached bool
-		f.cell, cached = d.cells[f.call]
-		if !cached {
-			n, _ := d.node(f.call)
-			f.cell = d.cellOf(f.call, n)
-		}
-		f.tool, f.totals = tool.ToolName, single(tool.Status == "failed", tool.DurationMs, false)
+		f.cell = d.cachedCell(f.call)
+		f.tool = tool.ToolName
+		f.totals = single(tool.Status == "failed", tool.DurationMs, false)
 	case n.GetResponse() != nil && stored.IsCall(n):
 		f.cell = d.cellOf(at, n)
 		f.setChatCall(n)
@@ -150,19 +147,30 @@ func (d *deriver) callContribution(session, at graph.Position, n *pb.Node) *cont
 	return f
 }
 
-// cellOf returns the cell of a response. The template comes from its prompt, and so do the agent and the model if the
-// response lacks them. A recorded call takes no model from its prompt, because an earlier call may have created the
-// prompt.
+// cachedCell returns the cell of the response at a position.
+func (d *deriver) cachedCell(at graph.Position) cell {
+	if c, isCached := d.cells[at]; isCached {
+		return c
+	}
+	response, _ := d.node(at)
+	return d.cellOf(at, response)
+}
+
+// cellOf returns the cell of a response, and caches it and the response's metadata.
+// The template comes from its prompt, and so do the agent and the model if the response lacks them. A recorded call
+// takes no model from its prompt, because an earlier call may have created the prompt.
 func (d *deriver) cellOf(at graph.Position, n *pb.Node) cell {
-	c := cell{model: statedModel(n.GetResponse().GetMetadata().GetModel())}
-	c.setLabels(stored.Call(n).GetLabels())
-	if call := stored.Call(n); call.GetServiceIndexed() {
+	call := stored.Call(n)
+	described := n.GetResponse().GetMetadata()
+	c := cell{model: statedModel(described.GetModel())}
+	c.setLabels(call.GetLabels())
+	if call.GetServiceIndexed() {
 		c.application = application{isMarked: true, service: call.Service, requestedModel: call.RequestedModel}
 	}
-	c.isAside = stored.IsAside(stored.Call(n))
-	c.prompt = name{stored.Call(n).GetPromptName(), stored.Call(n).GetPromptVersion()}
+	c.isAside = stored.IsAside(call)
+	c.prompt = name{call.GetPromptName(), call.GetPromptVersion()}
 	if !stored.Unstated(n, "finish_reason") {
-		c.finishReason = n.GetResponse().GetMetadata().GetFinishReason()
+		c.finishReason = described.GetFinishReason()
 	}
 	needsModel := c.model == "" && n.GetRecording() == nil
 	if d.hasAgents {
@@ -184,6 +192,6 @@ func (d *deriver) cellOf(at graph.Position, n *pb.Node) cell {
 		c.model = statedModel(p.GetPrompt().GetMetadata().GetModel())
 	}
 	d.cells[at] = c
-	d.metadata[at] = indexMetadata(n.GetResponse().GetMetadata().GetCustom())
+	d.metadata[at] = indexMetadata(described.GetCustom())
 	return c
 }

@@ -1,6 +1,7 @@
 package usage
 
-// This file finds the price of a cell.
+// This file finds the price of a cell, and the tokens that media prices apply to. Of 1,000 input tokens, 600 may be audio
+// and cost more than the others.
 
 import (
 	logpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/log/v1"
@@ -53,13 +54,14 @@ func (p *Pricer) line(c cell, dayBucket int64) line {
 	return l
 }
 
-// setMedia sets the media of a call whose tokens are set. m may be nil.
+// setMedia divides the tokens of a call, which must be set, among its media. No medium gets more tokens than are left.
+// m may be nil.
 func (f *contribution) setMedia(m *pb.MediaUsage) {
 	if m == nil {
 		return
 	}
 	c := &f.counters
-	var n [prices.NumUnits]int64
+	var units [prices.NumUnits]int64
 	uncached := c[uncachedTokens]
 	cached := c[cachedTokens]
 	output := c[completionTokens]
@@ -68,23 +70,23 @@ func (f *contribution) setMedia(m *pb.MediaUsage) {
 		*from -= taken
 		return taken
 	}
-	n[prices.CachedAudioInput] = take(&cached, m.CachedAudioTokens)
-	n[prices.CachedImageInput] = take(&cached, m.CachedImageTokens)
-	audio := amount(m.AudioInputTokens) - n[prices.CachedAudioInput]
-	images := amount(m.ImageInputTokens) - n[prices.CachedImageInput]
-	n[prices.AudioInput] = take(&uncached, audio)
-	n[prices.ImageInput] = take(&uncached, images)
-	// A usage may not say what was cached. That is then text, unless there is too little text.
-	n[prices.CachedAudioInput] += take(&cached, audio-n[prices.AudioInput])
-	n[prices.CachedImageInput] += take(&cached, images-n[prices.ImageInput])
-	n[prices.AudioOutput] = take(&output, m.AudioOutputTokens)
-	n[prices.ImageOutput] = take(&output, m.ImageOutputTokens)
+	units[prices.CachedAudioInput] = take(&cached, m.CachedAudioTokens)
+	units[prices.CachedImageInput] = take(&cached, m.CachedImageTokens)
+	audio := amount(m.AudioInputTokens) - units[prices.CachedAudioInput]
+	images := amount(m.ImageInputTokens) - units[prices.CachedImageInput]
+	units[prices.AudioInput] = take(&uncached, audio)
+	units[prices.ImageInput] = take(&uncached, images)
+	// A provider may not say which tokens were cached. They count as text, except for media that the uncached ones cannot hold.
+	units[prices.CachedAudioInput] += take(&cached, audio-units[prices.AudioInput])
+	units[prices.CachedImageInput] += take(&cached, images-units[prices.ImageInput])
+	units[prices.AudioOutput] = take(&output, m.AudioOutputTokens)
+	units[prices.ImageOutput] = take(&output, m.ImageOutputTokens)
 	if c[withoutTokens] > 0 {
 		f.countOutOfRange(m.AudioMs, m.Characters, m.Images)
-		n[prices.Milliseconds] = amount(m.AudioMs)
-		n[prices.Characters] = amount(m.Characters)
-		n[prices.Images] = amount(m.Images)
+		units[prices.Milliseconds] = amount(m.AudioMs)
+		units[prices.Characters] = amount(m.Characters)
+		units[prices.Images] = amount(m.Images)
 	}
-	copy(c[mediaCounts:], n[:])
-	f.media = prices.MediaOf(n, m)
+	copy(c[mediaCounts:], units[:])
+	f.media = prices.MediaOf(units, m)
 }

@@ -42,22 +42,24 @@ func (h *header) encode() []byte {
 // staleHeaders returns the sessions whose metadata or start may have changed.
 func (s *step) staleHeaders(changes []derived.Change) []graph.Position {
 	stale := map[graph.Position]bool{}
-	mark := func(session graph.Position) { stale[session] = !s.removed[session] && len(s.header(session).terms) > 0 }
+	markIfIndexed := func(session graph.Position) {
+		if !stale[session] {
+			stale[session] = !s.removed[session] && len(s.header(session).terms) > 0
+		}
+	}
 	for _, c := range changes {
+		isUpdate := c.Old != nil && c.New != nil
 		switch typ := cmp.Or(c.New, c.Old).Type; {
 		case typ == sessionType:
 			stale[c.Position] = c.New != nil
 		case typ != promptType && typ != responseType: // only turns decide the start
-		case c.Old != nil && c.New != nil && !s.moved(c): // the update leaves the start as it is
-		case c.Old != nil:
-			for _, session := range []graph.Position{c.Old.Session, cmp.Or(c.New, c.Old).Session} {
-				if !stale[session] {
-					mark(session)
-				}
-			}
-		case !stale[c.New.Session]:
+		case isUpdate && !s.moved(c): // the start stays as it is
+		case c.Old != nil: // a turn has moved or is removed
+			markIfIndexed(c.Old.Session)
+			markIfIndexed(cmp.Or(c.New, c.Old).Session)
+		case !stale[c.New.Session]: // a new turn may precede the start
 			if n, err := c.New.Node(); s.ok(err) && graph.Time(n) < s.header(c.New.Session).started {
-				mark(c.New.Session)
+				markIfIndexed(c.New.Session)
 			}
 		}
 	}
@@ -72,7 +74,8 @@ func (s *step) moved(c derived.Change) bool {
 	if !s.ok(cmp.Or(err, otherErr)) {
 		return false
 	}
-	return c.Old.Session != c.New.Session || graph.Time(before) != graph.Time(after) || recorded.IsHistory(before) != recorded.IsHistory(after)
+	hasOtherPlace := c.Old.Session != c.New.Session || graph.Time(before) != graph.Time(after)
+	return hasOtherPlace || recorded.IsHistory(before) != recorded.IsHistory(after)
 }
 
 func (s *step) emptyHeader() *header { return &header{values: make([]string, len(s.keys))} }
@@ -126,7 +129,8 @@ func (s *step) deriveHeader(session graph.Position) *header {
 
 // setHeader files the stored hours of a session under another header.
 func (s *step) setHeader(session graph.Position, h *header) {
-	old, value := s.header(session), h.encode()
+	old := s.header(session)
+	value := h.encode()
 	if bytes.Equal(old.encode(), value) {
 		return
 	}
@@ -138,8 +142,8 @@ func (s *step) setHeader(session graph.Position, h *header) {
 	var none, t totals
 	s.ok(s.tx.Scan(derived.Range{Kind: kindSessionHour, Prefix: sessionKey(session)}, func(key, value []byte) (bool, error) {
 		err := t.decode(value)
-		s.spread(old, key, &t, &none)
-		s.spread(h, key, &none, &t)
+		s.spread(old, key, &t, &none) // removes the hour
+		s.spread(h, key, &none, &t)   // adds it
 		return true, err
 	}))
 }

@@ -34,16 +34,17 @@ type line struct {
 
 // compare gives the lines of calls a fixed order. rank has a different value for each way of pricing a model.
 func (l line) compare(other line) int {
+	const statedOnly, unpriced, statedWithRate = -1, -2, -3 // the ranks of rates are not negative
 	rank := func(l line) int {
 		switch {
 		case l.rate != nil && l.stated:
-			return -3 - l.rate.Rank
+			return statedWithRate - l.rate.Rank
 		case l.rate != nil:
 			return l.rate.Rank
 		case l.stated:
-			return -1
+			return statedOnly
 		}
-		return -2
+		return unpriced
 	}
 	return cmp.Or(strings.Compare(l.model, other.model), strings.Compare(l.host, other.host),
 		cmp.Compare(l.kind, other.kind), cmp.Compare(rank(l), rank(other)), strings.Compare(l.unpricedTier, other.unpricedTier),
@@ -122,7 +123,7 @@ func (t *tally) row(currency string) *pb.UsageRow {
 	var all, lost subtotal
 	var tools totals
 	for _, l := range slices.SortedFunc(maps.Keys(*t), line.compare) { // in order, so that every node rounds alike
-		calls, kind := (*t)[l], &kinds[l.kind]
+		calls := (*t)[l]
 		if l.isTool {
 			tools = *calls
 		}
@@ -134,6 +135,7 @@ func (t *tally) row(currency string) *pb.UsageRow {
 			lost.priced += calls.counters[lostTokens]
 		}
 		sum, priced := l.cost(calls)
+		kind := &kinds[l.kind]
 		kind.add(calls, 1)
 		kind.sum += sum
 		kind.priced += priced
@@ -142,8 +144,8 @@ func (t *tally) row(currency string) *pb.UsageRow {
 	}
 	chat := &kinds[chatCall]
 	c := &chat.counters
-	e := &kinds[embeddingCall].counters
-	r := &kinds[rerankCall].counters
+	embedding := &kinds[embeddingCall].counters
+	rerank := &kinds[rerankCall].counters
 	row := &pb.UsageRow{
 		Calls: c[count] - c[billedSteps],
 
@@ -151,14 +153,16 @@ func (t *tally) row(currency string) *pb.UsageRow {
 		PromptTokens: c[promptTokens], CompletionTokens: c[completionTokens], TotalTokens: c[totalTokens],
 		CachedTokens: c[cachedTokens], CacheCreationTokens: c[cacheCreationTokens], ReasoningTokens: c[reasoningTokens],
 		Latency: latency(chat.durations, c[durationSum]), TimeToFirstToken: latency(chat.firstTokens, c[firstTokenSum]),
-		Cost: all.cost(), UnpricedCalls: c[count] + e[count] + r[count] - all.priced,
+		Cost: all.cost(), UnpricedCalls: c[count] + embedding[count] + rerank[count] - all.priced,
 		Scores: t.scores(), LostTokens: c[lostTokens], LostCost: lost.cost(),
 
 		ToolCalls: tools.counters[count], ToolFailures: tools.counters[failures],
 		ToolLatency: latency(tools.durations, tools.counters[durationSum]),
 
-		EmbeddingCalls: e[count], EmbeddingFailures: e[failures], EmbeddingTokens: e[promptTokens] + e[completionTokens],
-		RerankCalls: r[count], RerankFailures: r[failures], RerankTokens: r[promptTokens] + r[completionTokens],
+		EmbeddingCalls: embedding[count], EmbeddingFailures: embedding[failures],
+		EmbeddingTokens: embedding[promptTokens] + embedding[completionTokens],
+		RerankCalls:     rerank[count], RerankFailures: rerank[failures],
+		RerankTokens:  rerank[promptTokens] + rerank[completionTokens],
 		EmbeddingCost: kinds[embeddingCall].cost(), RerankCost: kinds[rerankCall].cost(),
 	}
 	if others := (*t)[line{isOtherFailure: true}]; others != nil {

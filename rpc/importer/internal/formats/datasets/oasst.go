@@ -11,8 +11,7 @@ import (
 
 // OASST reads trees of OpenAssistant messages: {"message_tree_id": …, "prompt": {"message_id": …, "text": …, "role":
 // "prompter", "replies": […]}}, one a line. A prompter's message is a prompt, an assistant's a response to the prompt
-// above it. A prompt follows the one that the message above it answers, and references that message, so that branches
-// stay apart.
+// above it. A prompt follows the answer above it, so that branches stay apart.
 type OASST struct{}
 
 // Claims reports whether the head begins an item of this format.
@@ -78,19 +77,18 @@ func (t *oasstTree) message(b *jsonvalue.Branch, asked *records.PromptRef) {
 }
 
 func (t *oasstTree) prompter(b *jsonvalue.Branch, asked *records.PromptRef) *records.PromptRef {
-	spec := records.PromptSpec{Where: t.at(b.Where), ID: b.Fields.FirstText("message_id"), Key: []string{b.Where},
-		Text: t.text(b),
-		Time: records.TimeIn(b.Fields, "created_date"), Model: b.Fields.FirstText("model_name"),
-		Custom: oasstCustom(b.Fields), Root: asked == nil}
-	spec.Follows = asked
-	return t.Prompt(spec)
+	return t.Prompt(records.PromptSpec{
+		Where: t.at(b.Where), ID: b.Fields.FirstText("message_id"), Key: []string{b.Where}, Text: t.text(b),
+		Time: records.TimeIn(b.Fields, "created_date"), Model: b.Fields.FirstText("model_name"), Custom: oasstCustom(b.Fields),
+		Follows: asked, Root: asked == nil,
+	})
 }
 
 func (t *oasstTree) assistant(b *jsonvalue.Branch, asked *records.PromptRef) {
-	spec := records.ResponseSpec{Where: t.at(b.Where), ID: b.Fields.FirstText("message_id"), Key: []string{b.Where},
-		Text: t.text(b),
-		Time: records.TimeIn(b.Fields, "created_date"), Model: b.Fields.FirstText("model_name"), Custom: oasstCustom(b.Fields)}
-	t.Response(asked, spec)
+	t.Response(asked, records.ResponseSpec{
+		Where: t.at(b.Where), ID: b.Fields.FirstText("message_id"), Key: []string{b.Where}, Text: t.text(b),
+		Time: records.TimeIn(b.Fields, "created_date"), Model: b.Fields.FirstText("model_name"), Custom: oasstCustom(b.Fields),
+	})
 }
 
 // text returns the text of a message. A message without text is reported but still written, since it may have children.

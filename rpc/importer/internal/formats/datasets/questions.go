@@ -200,24 +200,9 @@ func (b *benchmarkFile) reply(line *input.Item) error {
 	if err != nil {
 		return err
 	}
-	var s *records.Session
-	turns := a.asked
-	switch {
-	case q != nil && (a.asked == nil || equalTurns(a.asked, q.turns)):
-		s = b.sessionOf(line.Where, *q)
-		turns = q.turns
-	default:
-		for _, r := range a.replies {
-			for len(turns) <= r.turn {
-				turns = append(turns, "")
-			}
-		}
-		id, _ := line.Fields.TextOrRaw(b.idKey())
-		s = b.NewSession(records.SessionSpec{Where: line.Where, Key: []string{"alone", records.Sum(line.Raw)},
-			Metadata: []records.Pair{records.Entry(b.idKey(), id)}})
-	}
+	s, turns := b.sessionOfAnswer(line, a, q)
 	s.System(line.Where, a.system)
-	known := records.Flatten(jsonvalue.Fields{"model": model}.Object("model").Without("model_id"))
+	ofModel := records.Flatten(jsonvalue.Fields{"model": model}.Object("model").Without("model_id"))
 	var prompts []*records.PromptRef // of the current choice
 	for i, r := range a.replies {
 		if r.turn >= len(turns) {
@@ -232,15 +217,34 @@ func (b *benchmarkFile) reply(line *input.Item) error {
 			}
 			prompts = append(prompts, ask(s, turn, turns[turn], before))
 		}
-		custom := append(append(records.Flatten(a.rest), records.Flatten(r.rest)...), known...)
-		s.Response(prompts[r.turn], records.ResponseSpec{Key: []string{"answer", records.Sum(line.Raw, model),
-			strconv.Itoa(i)}, Text: r.text, Time: a.time,
-			Model: a.model, Usage: records.Usage{Completion: r.tokens}, Custom: custom})
+		s.Response(prompts[r.turn], records.ResponseSpec{
+			Key:  []string{"answer", records.Sum(line.Raw, model), strconv.Itoa(i)},
+			Text: r.text, Time: a.time, Model: a.model, Usage: records.Usage{Completion: r.tokens},
+			Custom: slices.Concat(records.Flatten(a.rest), records.Flatten(r.rest), ofModel),
+		})
 	}
 	return nil
 }
 
-func equalTurns(asked, turns []string) bool {
+// sessionOfAnswer begins the session of an answer, and returns it with the turns that were asked. That is the session of the
+// question, unless q is nil or the answer repeats other turns.
+func (b *benchmarkFile) sessionOfAnswer(line *input.Item, a answer, q *question) (_ *records.Session, turns []string) {
+	if q != nil && isPrefix(a.asked, q.turns) {
+		return b.sessionOf(line.Where, *q), q.turns
+	}
+	turns = a.asked
+	for _, r := range a.replies {
+		for len(turns) <= r.turn {
+			turns = append(turns, "")
+		}
+	}
+	id, _ := line.Fields.TextOrRaw(b.idKey())
+	return b.NewSession(records.SessionSpec{
+		Where: line.Where, Key: []string{"alone", records.Sum(line.Raw)}, Metadata: []records.Pair{records.Entry(b.idKey(), id)},
+	}), turns
+}
+
+func isPrefix(asked, turns []string) bool {
 	return len(asked) <= len(turns) && slices.Equal(asked, turns[:len(asked)])
 }
 
@@ -253,8 +257,9 @@ func (b *benchmarkFile) questionOf(line *input.Item) (*question, error) {
 		}
 	}
 	// A line that is not a question is reported when its own file is imported.
-	if f, bad := jsonvalue.ParseFields(b.asked[string(line.Fields[b.idKey()])]); bad == nil && b.kind(f) == lineQuestion {
-		if q, bad := b.question(b.asked[string(line.Fields[b.idKey()])]); bad == nil {
+	raw := b.asked[string(line.Fields[b.idKey()])]
+	if f, bad := jsonvalue.ParseFields(raw); bad == nil && b.kind(f) == lineQuestion {
+		if q, bad := b.question(raw); bad == nil {
 			return &q, nil
 		}
 	}

@@ -49,11 +49,11 @@ func (ToolBench) Read(it *input.Item, out *records.Builder) error {
 // A toolSearch is a search tree that is being read.
 type toolSearch struct {
 	*records.Session
-	file      string // for reports
-	query     *records.PromptRef
-	before    *records.ResponseRef // the response for calls above any thought
-	beforeTip *records.Turn
-	latest    *records.ResponseRef
+	file  string // for reports
+	query *records.PromptRef
+	// placeholder has the response for the calls above any thought, once there is such a call.
+	placeholder place
+	latest      *records.ResponseRef
 }
 
 func (s *toolSearch) report(where, format string, args ...any) {
@@ -113,15 +113,7 @@ func (s *toolSearch) think(b *jsonvalue.Branch, at *place) {
 // run writes an action and its input as one tool call.
 func (s *toolSearch) run(action, input *jsonvalue.Branch, at *place) {
 	if at.thought == nil {
-		if s.before == nil {
-			s.query.Tip = at.tip
-			s.before = s.Response(s.query, records.ResponseSpec{Key: []string{"before"}, FinishReason: "tool_calls",
-				Custom: []records.Pair{records.Entry("synthetic", "true")}})
-			s.latest = s.before
-			s.beforeTip = s.query.Tip
-		}
-		at.thought = s.before
-		at.tip = s.beforeTip
+		*at = s.placeholderAfter(at.tip)
 	}
 	parameters, _ := input.Fields.TextOrRaw("description")
 	c := s.Call(at.thought, records.CallSpec{Where: s.at(input.Where), CallID: records.Sum([]byte(input.Where)),
@@ -133,6 +125,18 @@ func (s *toolSearch) run(action, input *jsonvalue.Branch, at *place) {
 		s.Result(c, records.ResultSpec{Where: s.at(input.Where), Text: observation, Failed: failed})
 		at.tip = s.query.Tip
 	}
+}
+
+// placeholderAfter returns the place of the calls that no thought precedes. The first call writes their response.
+func (s *toolSearch) placeholderAfter(tip *records.Turn) place {
+	if s.placeholder.thought == nil {
+		s.query.Tip = tip
+		s.latest = s.Response(s.query, records.ResponseSpec{
+			Key: []string{"before"}, FinishReason: "tool_calls", Custom: []records.Pair{records.Entry("synthetic", "true")},
+		})
+		s.placeholder = place{thought: s.latest, tip: s.query.Tip}
+	}
+	return s.placeholder
 }
 
 // treeCustom returns the custom metadata of a node, its position in the tree first.
