@@ -1,8 +1,8 @@
 // Package importer reads conversations out of chat files and writes them into a graph through GraphTransferService.
 //
 // A splitter cuts a file into values, and a format translates each into spans and calls that the server
-// records like live ones, or into the records of an export. Memory does not grow with the size of a file, what cannot be read is reported and counted, and
-// a second import of a file changes nothing. See DESIGN.md.
+// records like live ones, or into the records of an export. Memory holds a bounded part of a file's text, what cannot be
+// read is reported and counted, and a second import of a file changes nothing. See DESIGN.md.
 package importer
 
 import (
@@ -77,7 +77,7 @@ type Options struct {
 	// Meanings say what columns with unusual names hold. Each is NAME=MEANING, such as "Customer No=user".
 	Meanings []string
 	// AsCalls says that the files are the application's own history, so that a chat joins the session whose key is its id
-	// even if that begins differently.
+	// even if that begins differently, and every live call with that key continues the chat.
 	AsCalls bool
 	// DryRun reads and counts, and sends nothing; the client may then be nil.
 	DryRun bool

@@ -68,11 +68,7 @@ type reader struct {
 	clock     *records.Clock
 	valueRows []formatRow
 	open      *openRequest
-	// parts are values that are read together at the end of the file; partsBytes is their size.
-	parts      []partList
-	partsBytes int
-	// partsEnd is the conversation that the last of the parts names.
-	partsEnd string
+	parts     heldParts
 }
 
 // each calls yield for every session that is read, in order, and stops at its first error.
@@ -112,7 +108,7 @@ func (r *reader) each(ctx context.Context, yield func(Graph) error) error {
 		}
 	}
 	flushErr := r.memories.flush() // what was read before a fault of the file is stored
-	return cmp.Or(err, flushErr, closer.Close())
+	return cmp.Or(err, flushErr, r.parts.close(), closer.Close())
 }
 
 func (r *reader) noteOfKind(kind Kind, reason string) {
@@ -272,7 +268,7 @@ func (r *reader) values(in *split.Splitter) error {
 		if err := r.value(it, 0); err != nil {
 			return err
 		}
-		if r.parts == nil && r.open == nil {
+		if r.parts.lists == nil && r.open == nil {
 			r.checkItem(it.Where)
 		}
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/conversation"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/formats/traces"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
-	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonsyntax"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/rawjson"
@@ -60,7 +59,7 @@ func (r *reader) value(it *input.Item, depth int) error {
 		c = input.ClaimWhole
 	}
 	switch _, isChat := row.format.(conversation.Format); {
-	case c == input.ClaimPart, isChat && r.hasChatParts() && conversation.IsAnswer(it):
+	case c == input.ClaimPart, isChat && r.parts.hasRows() && conversation.IsAnswer(it):
 		return r.part(row, it)
 	case isChat && conversation.IsUnanswered(it):
 		r.open = &openRequest{row: row, item: it}
@@ -85,8 +84,8 @@ func (r *reader) value(it *input.Item, depth int) error {
 			conversation.KeysSeen(jsonvalue.FirstFields(it.Raw)))
 	case it.Fields != nil:
 		return r.members(it, depth)
-	case len(r.parts) > 0:
-		return r.part(r.parts[0].row, it) // its format says what is wrong with it
+	case len(r.parts.lists) > 0:
+		return r.part(r.parts.lists[0].row, it) // its format says what is wrong with it
 	default:
 		r.problem(it.Where, "is no conversation: %v", jsonvalue.ErrNoObject)
 	}
@@ -199,75 +198,6 @@ func isHistoryByID(f jsonvalue.Fields) bool {
 		}
 	}
 	return len(f) > 0
-}
-
-// maxParts is how many rows are held before they are read, at the next row that begins another conversation.
-const maxParts = records.MaxSessionNodes
-
-// A partList is the values of a file that are one item together.
-type partList struct {
-	row    formatRow
-	values []json.RawMessage
-}
-
-// part keeps a value that is one item together with others.
-func (r *reader) part(row formatRow, it *input.Item) error {
-	_, isChat := row.format.(conversation.Format)
-	held := 0
-	for _, p := range r.parts {
-		held += len(p.values)
-	}
-	id := conversation.IDIn(it.Fields)
-	if id == "" {
-		id = conversation.GroupIDOf(it)
-	}
-	id = cmp.Or(id, conversation.RequestID(it.Fields))
-	if isChat && id == "" && held >= records.MaxSessionNodes {
-		return fmt.Errorf("%s: the conversation has more than %d messages, which is the limit; %s", it.Where,
-			records.MaxSessionNodes, jsonsyntax.SplitAdvice)
-	}
-	continues := id != "" && id == r.partsEnd && held <= maxParts+records.MaxSessionNodes
-	r.partsEnd = id
-	if r.partsBytes+len(it.Raw) > r.limit || held >= maxParts && !continues {
-		if isChat && id == "" {
-			r.problem(it.Where, "the conversation is larger than %d bytes", r.limit)
-			return nil
-		}
-		r.out.Note(it.Where, "%d bytes or %d rows precede this one; a conversation that continues past it may become two sessions", r.limit, maxParts)
-		if err := r.flush(); err != nil {
-			return err
-		}
-	}
-	at := slices.IndexFunc(r.parts, func(p partList) bool { return p.row.name == row.name || isChat && p.isChat() })
-	if at < 0 {
-		at = len(r.parts)
-		r.parts = append(r.parts, partList{row: row})
-	}
-	r.parts[at].values = append(r.parts[at].values, bytes.Clone(it.Raw))
-	r.partsBytes += len(it.Raw)
-	return nil
-}
-
-func (r *reader) hasChatParts() bool { return slices.ContainsFunc(r.parts, partList.isChat) }
-
-func (p partList) isChat() bool {
-	_, is := p.row.format.(conversation.Format)
-	return is
-}
-
-// flush reads the values that were kept.
-func (r *reader) flush() error {
-	if err := r.readRequest(); err != nil {
-		return err
-	}
-	parts := r.parts
-	r.parts, r.partsBytes = nil, 0
-	for _, p := range parts {
-		if err := r.read(p.row, &input.Item{List: p.values, Source: r.source.input()}); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // joinsRequest adds a value to the open request if it is its answer or a chunk of it. Otherwise it reads the request.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/input"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/jsonvalue"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/importer/internal/records"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/message"
@@ -16,6 +17,23 @@ import (
 // RequestID returns the id by which a log joins a request with its answer, or "".
 func RequestID(f jsonvalue.Fields) string {
 	return f.FirstValue("request_id", "requestId", "requestID", "req_id", "reqId", "correlation_id", "correlationId")
+}
+
+// LinksOf returns the ids by which a row may join others: that of its conversation, of its request and of its responses. A row
+// without any stays with the row before.
+func LinksOf(it *input.Item) []string {
+	var ids []string
+	switch c := Of(it); {
+	case IsChunk(it):
+		ids = []string{IDIn(it.Fields), RequestID(it.Fields)}
+	case c == nil:
+		ids = []string{IDIn(Unwrapped(it.Fields))}
+	case c.hasRequest() && len(c.answers) > 0:
+		ids = []string{IDIn(c.rest), c.chainID(), c.previousID()}
+	default:
+		ids = []string{IDIn(c.rest), RequestID(c.rest), c.previousID()}
+	}
+	return slices.DeleteFunc(ids, func(id string) bool { return id == "" })
 }
 
 // joinAnswers moves each answer into the row of its request.

@@ -26,8 +26,6 @@ const (
 )
 
 const (
-	// repeatWindow is how many distinct items are remembered at least, to number the repetitions of an item in a file.
-	repeatWindow = 100_000
 	// maxPrefixes bounds the earlier states of one file that are looked up on the server.
 	maxPrefixes = 500_000
 	// closers end a JSON text. The digest of a text leaves them out, so that it is the digest of a prefix of the same
@@ -49,25 +47,22 @@ func (d ContentDigest) String() string { return hex.EncodeToString(d[:]) }
 // short is the form in metadata.
 func (d ContentDigest) short() string { return hex.EncodeToString(d[:8]) }
 
-// Repeats counts how often each recent item has occurred in a file, in bounded memory.
-type Repeats struct{ recent, older map[uint64]int }
+// Repeats counts how often each item has occurred in a file. It takes about 30 bytes for each distinct one.
+type Repeats struct{ counts map[uint64]int }
 
 // next returns how often the item occurred before.
 func (r *Repeats) next(d ContentDigest) int {
-	key := binary.BigEndian.Uint64(d[:])
-	n, ok := r.recent[key]
-	if !ok {
-		n = r.older[key]
-		if r.recent == nil || len(r.recent) >= repeatWindow {
-			r.recent, r.older = make(map[uint64]int), r.recent
-		}
+	if r.counts == nil {
+		r.counts = map[uint64]int{}
 	}
-	r.recent[key] = n + 1
-	return n
+	key := binary.BigEndian.Uint64(d[:])
+	before := r.counts[key]
+	r.counts[key]++
+	return before
 }
 
-// Clone shares older, which is never written.
-func (r *Repeats) Clone() Repeats { return Repeats{recent: maps.Clone(r.recent), older: r.older} }
+// Clone returns an independent copy.
+func (r *Repeats) Clone() Repeats { return Repeats{counts: maps.Clone(r.counts)} }
 
 // An Identifier derives the identity of the sessions of one file that have no id or key. A session is identified by the
 // text of its item, so it keeps its id when the file grows, is rotated or is reordered.

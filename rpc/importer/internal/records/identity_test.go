@@ -2,6 +2,7 @@ package records
 
 import (
 	"slices"
+	"strconv"
 	"testing"
 )
 
@@ -24,6 +25,17 @@ func TestPrefixesOfALongerText(t *testing.T) {
 		short, long := prefixes(tt.short, tt.json, 1), prefixes(tt.long, tt.json, 100)
 		if at := slices.Index(long, short[len(short)-1]); at < 0 || at == len(long)-1 {
 			t.Errorf("%q is prefix %d of the %d of %q", tt.short, at, len(long), tt.long)
+		}
+	}
+}
+
+func TestAnItemIsARepeatAtAnyDistance(t *testing.T) {
+	var r Repeats
+	for want := range 2 {
+		for i := range 300_000 {
+			if got := r.next(ItemDigest([]byte(strconv.Itoa(i)))); got != want {
+				t.Fatalf("item %d occurred %d times before, want %d", i, got, want)
+			}
 		}
 	}
 }
