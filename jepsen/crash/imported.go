@@ -5,47 +5,35 @@ import (
 	"fmt"
 	"slices"
 
-	"google.golang.org/protobuf/encoding/prototext"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
-
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/oracle"
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 )
 
-// records are nodes and edges as text, by kind and id.
-type records map[string]string
+// records are the nodes and edges of an import, by their [names].
+type records map[string]record
 
-func nodeKey(id string) string { return "node " + id }
-func edgeKey(id string) string { return "edge " + id }
+type record struct {
+	id, description string
+	// isOpen marks a tool call without a result, which the next call of its chat brings.
+	isOpen bool
+}
 
-// textOf returns a deterministic one-line form of a message.
-func textOf(m proto.Message) string {
-	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(m)
-	if err != nil {
-		return prototext.Format(m)
+// recordsOf describes the nodes and edges of an import. It fails if one is stored twice.
+func recordsOf(nodes []*graphpb.Node, edges []*graphpb.Edge) (records, error) {
+	named := nameNodes(nodes)
+	all := records{}
+	for _, n := range nodes {
+		isOpen := n.GetToolInvocation().GetStatus() == "pending"
+		all[named.node(n)] = record{id: n.GetId(), description: named.describe(n), isOpen: isOpen}
 	}
-	return fmt.Sprintf("%x", b)
-}
-
-// timeless returns a copy without server-assigned times and revisions, for comparison between two servers.
-func timeless[M proto.Message](m M) M {
-	c := proto.CloneOf(m)
-	forget(c.ProtoReflect())
-	return c
-}
-
-func forget(m protoreflect.Message) {
-	m.Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
-		switch {
-		case f.Message() != nil && f.Message().FullName() == "google.protobuf.Timestamp", f.Name() == "revision":
-			m.Clear(f)
-		case f.Message() != nil && !f.IsMap() && !f.IsList():
-			forget(v.Message())
-		}
-		return true
-	})
+	for _, e := range edges {
+		all[named.edge(e)] = record{id: e.GetId(), description: named.describe(e)}
+	}
+	if repeated := len(nodes) + len(edges) - len(all); repeated > 0 {
+		return nil, fmt.Errorf("%w: %d records are stored twice", oracle.ErrSurplus, repeated)
+	}
+	return all, nil
 }
 
 // read reads all records of a server that holds only an import.
@@ -56,14 +44,10 @@ func (l *life) read(ctx context.Context) (records, error) {
 	}
 	defer func() { _ = conn.Close() }()
 	nodes, edges, err := v.Export(ctx)
-	all := records{}
-	for _, n := range nodes {
-		all[nodeKey(n.GetId())] = textOf(timeless(n))
+	if err != nil {
+		return nil, err
 	}
-	for _, e := range edges {
-		all[edgeKey(e.GetId())] = textOf(timeless(e))
-	}
-	return all, err
+	return recordsOf(nodes, edges)
 }
 
 // verify checks all data, and returns the imported records. The writers' records must be exactly the acknowledged ones.
@@ -84,52 +68,41 @@ func (l *life) verify(ctx context.Context, r *importRun) (records, error) {
 	if err != nil {
 		return nil, err
 	}
-	got := records{}
-	var imported []*graphpb.Node
-	for _, n := range nodes {
-		if v.Owns(n.GetId()) || v.Owns(n.GetSessionId()) {
-			continue
-		}
-		if err := r.asIntended(nodeKey(n.GetId()), textOf(timeless(n))); err != nil {
-			return nil, err
-		}
-		got[nodeKey(n.GetId())] = textOf(n)
-		imported = append(imported, n)
-	}
-	var links []*graphpb.Edge
-	for _, e := range edges {
-		if v.Owns(e.GetFromNodeId()) {
-			continue
-		}
-		if err := r.asIntended(edgeKey(e.GetId()), textOf(timeless(e))); err != nil {
-			return nil, err
-		}
-		got[edgeKey(e.GetId())] = textOf(e)
-		links = append(links, e)
-	}
-	if err := indexed(ctx, v, imported); err != nil {
+	nodes = slices.DeleteFunc(nodes, func(n *graphpb.Node) bool { return v.Owns(n.GetId()) || v.Owns(n.GetSessionId()) })
+	edges = slices.DeleteFunc(edges, func(e *graphpb.Edge) bool { return v.Owns(e.GetFromNodeId()) })
+	got, err := recordsOf(nodes, edges)
+	if err != nil {
 		return nil, err
 	}
-	return got, joined(ctx, v, imported, links)
+	for name, stored := range got {
+		if err := r.asIntended(name, stored); err != nil {
+			return nil, err
+		}
+	}
+	if err := indexed(ctx, v, nodes); err != nil {
+		return nil, err
+	}
+	return got, joined(ctx, v, nodes, edges)
 }
 
 // asIntended checks that a record is one that the import creates without a crash.
-func (r *importRun) asIntended(key, text string) error {
-	want, ok := r.reference[key]
+func (r *importRun) asIntended(name string, stored record) error {
+	want, ok := r.reference[name]
 	if !ok {
-		return fmt.Errorf("%w: %s is stored, but no import sent it", oracle.ErrSurplus, key)
+		return fmt.Errorf("%w: %s is stored, but no import sent it", oracle.ErrSurplus, name)
 	}
-	if want != text {
-		return fmt.Errorf("%w: %s is\n%s\nwant\n%s", errImport, key, text, want)
+	if !stored.isOpen && want.description != stored.description {
+		return fmt.Errorf("%w: %s is\n%s\nwant\n%s", errImport, name, stored.description, want.description)
 	}
 	return nil
 }
 
-// indexed checks that each session's index holds exactly the nodes that name that session.
+// indexed checks that each session's index holds exactly the nodes that name that session, of the types that a query lists.
 func indexed(ctx context.Context, v oracle.Verifier, nodes []*graphpb.Node) error {
 	members := map[string][]string{}
 	for _, n := range nodes {
-		if s := n.GetSessionId(); s != "" {
+		isListed := n.GetType() != graphpb.NodeType_NODE_TYPE_CONTEXT_ENTRY && n.GetType() != graphpb.NodeType_NODE_TYPE_MESSAGE
+		if s := n.GetSessionId(); s != "" && isListed {
 			members[s] = append(members[s], n.GetId())
 		}
 	}
@@ -184,38 +157,14 @@ func joined(ctx context.Context, v oracle.Verifier, nodes []*graphpb.Node, edges
 // checkDelivered checks that every imported record exists whose event a subscriber received before the crash. An event
 // implies a commit, so it counts as an acknowledgement.
 func (l *life) checkDelivered(got records) (seen int, err error) {
-	for _, event := range l.watcher.seen {
-		_, id, err := oracle.About(event)
-		if err != nil {
-			return seen, err
-		}
-		key := nodeKey(id)
-		switch event.GetType() {
-		case graphpb.EventType_EVENT_TYPE_NODE_CREATED, graphpb.EventType_EVENT_TYPE_SESSION_CREATED:
-		case graphpb.EventType_EVENT_TYPE_EDGE_CREATED:
-			key = edgeKey(id)
-		default:
-			continue
-		}
-		if _, ok := got[key]; ok {
-			seen++
-			continue
-		}
-		if !l.isWriterEvent(event, id) {
-			return seen, fmt.Errorf("%w: %s was announced by event %s", oracle.ErrLost, key, event.GetId())
+	stored := map[string]bool{}
+	for _, r := range got {
+		stored[r.id] = true
+	}
+	for _, id := range l.watcher.importedIDs {
+		if !stored[id] {
+			return 0, fmt.Errorf("%w: %s was announced by an event", oracle.ErrLost, id)
 		}
 	}
-	return seen, nil
+	return len(l.watcher.importedIDs), nil
 }
-
-// isWriterEvent reports whether an event is about a record that a writer created, and may have deleted since.
-func (l *life) isWriterEvent(event *graphpb.Event, id string) bool {
-	if event.GetType() == graphpb.EventType_EVENT_TYPE_EDGE_CREATED {
-		// The server generates the ids of most writers' edges. An import supplies its own, which are name-based.
-		return !named(id)
-	}
-	return slices.ContainsFunc(l.writers, func(w *oracle.Writer) bool { return w.Created(id) })
-}
-
-// named reports whether an id is a name-based UUID, as importers generate.
-func named(id string) bool { return len(id) == 36 && id[14] == '5' }

@@ -204,7 +204,8 @@ func (r *importRun) awaitCrashTime(ctx context.Context, l *life, imported <-chan
 		_ = workload.Pause(ctx, time.Duration(r.random.Int64N(int64(r.took)*5/4+1)))
 		return
 	}
-	enough := l.watcher.imported.Load() + 1 + r.random.Int64N(int64(max(1, len(r.reference)-len(l.had))))
+	// Context entries and system messages have no events, so only half of the missing records are counted on.
+	enough := l.watcher.imported.Load() + 1 + r.random.Int64N(int64(max(1, (len(r.reference)-len(l.had))/2)))
 	tick := time.NewTicker(time.Millisecond)
 	defer tick.Stop()
 	for l.watcher.imported.Load() < enough {
@@ -260,9 +261,9 @@ func (r *importRun) complete(ctx context.Context, l *life) error {
 		if err != nil {
 			return fmt.Errorf("after the import was completed: %w", err)
 		}
-		for key := range r.reference {
-			if _, ok := got[key]; !ok {
-				return fmt.Errorf("%w: %s is lacking after it was completed", errImport, key)
+		for name, want := range r.reference {
+			if got[name].description != want.description {
+				return fmt.Errorf("%w: %s is missing or unfinished after it was completed", errImport, name)
 			}
 		}
 	}

@@ -57,11 +57,12 @@ func (l *life) verifyWrites(ctx context.Context, v oracle.Verifier) error {
 	return l.watcher.compare(all.seen)
 }
 
-// kept checks that the records of the last verification still exist, unchanged.
+// kept checks that the records of the last verification still exist, unchanged but for the results of tool calls.
 func (l *life) kept(got records) error {
-	for key, text := range l.had {
-		if got[key] != text {
-			return fmt.Errorf("%w: %s was\n%s\nand is\n%s", oracle.ErrLost, key, text, got[key])
+	for name, was := range l.had {
+		is := got[name]
+		if is.id != was.id || !was.isOpen && is != was {
+			return fmt.Errorf("%w: %s was\n%v\nand is\n%v", oracle.ErrLost, name, was, is)
 		}
 	}
 	l.had = maps.Clone(got)

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync/atomic"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
 	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/oracle"
+	"github.com/globalbusinessadvisors/llm-memory-graph/jepsen/internal/receive"
 	graphpb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1/graphgrpc"
 )
@@ -19,9 +21,11 @@ var errForgotten = errors.New("delivered events are gone or changed")
 
 // watcher follows the feed from its start, resumes after each crash, and keeps every event that it receives.
 type watcher struct {
-	seen []*graphpb.Event
-	// imported counts the events about records with an importer's ids.
-	imported atomic.Int64
+	seen             []*graphpb.Event
+	importedSessions []string
+	// importedIDs are the records of imported sessions that the events are about. imported counts them.
+	importedIDs []string
+	imported    atomic.Int64
 }
 
 func (w *watcher) last() string {
@@ -55,9 +59,16 @@ func (w *watcher) take(event *graphpb.Event) error {
 			oracle.ErrEvents, event.GetId(), len(event.GetChain()), w.last())
 	}
 	w.seen = append(w.seen, event)
-	if _, id, err := oracle.About(event); err == nil && named(id) {
-		w.imported.Add(1)
+	payload, err := receive.PayloadOf(event)
+	isImported := payload.Metadata["import_format"] != "" || slices.Contains(w.importedSessions, payload.SessionID)
+	if err != nil || !isImported {
+		return err
 	}
+	if event.GetType() == graphpb.EventType_EVENT_TYPE_SESSION_CREATED {
+		w.importedSessions = append(w.importedSessions, payload.SessionID)
+	}
+	w.importedIDs = append(w.importedIDs, payload.About())
+	w.imported.Add(1)
 	return nil
 }
 

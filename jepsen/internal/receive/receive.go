@@ -53,6 +53,8 @@ type Payload struct {
 	NodeType  string `json:"node_type"`
 	EdgeID    string `json:"edge_id"`
 	SessionID string `json:"session_id"`
+	// Metadata is that of a new session.
+	Metadata map[string]string `json:"metadata"`
 }
 
 // PayloadOf decodes the payload of an event.
