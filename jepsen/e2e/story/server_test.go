@@ -249,12 +249,18 @@ func (s *server) run(args ...string) string {
 }
 
 func (s *server) runWithWarnings(args ...string) (output, warnings string) {
+	output, warnings, err := s.attempt(args...)
+	check(err)
+	return output, warnings
+}
+
+func (s *server) attempt(args ...string) (output, warnings string, err error) {
 	var stderr bytes.Buffer
 	cmd := exec.CommandContext(s.ctx, s.binary, args...)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		check(fmt.Errorf("memory-graph %v: %w: %s", args, err, &stderr))
+		err = fmt.Errorf("memory-graph %v: %w: %s", args, err, &stderr)
 	}
-	return string(out), stderr.String()
+	return string(out), stderr.String(), err
 }

@@ -178,10 +178,20 @@ func readShared(w *world) {
 // checkDryRun compares what an erasure would remove with the subject's export.
 func (w *world) checkDryRun(args []string) {
 	exported := map[string]object{}
-	for line := range strings.Lines(w.command("export", "--user", w.story.Subject, "--omit-archives")) {
-		if record := decode(line); record.text("node.id") != "" {
-			exported[record.text("node.id")] = record
+	export, warnings, err := w.attempt(w.withConnection("export", "--user", w.story.Subject, "--omit-archives")...)
+	hasShared := false
+	for line := range strings.Lines(export) {
+		record := decode(line)
+		switch id := record.text("node.id"); {
+		case id == "":
+		case strings.Contains(warnings, id): // a session with several users, which lacks its contents
+			hasShared = true
+		default:
+			exported[id] = record
 		}
+	}
+	if !hasShared {
+		check(err)
 	}
 	listed := map[string]bool{}
 	for _, r := range decode(w.command(slices.Concat(args, []string{"--dry-run", "-o", "json"})...)).list("records") {

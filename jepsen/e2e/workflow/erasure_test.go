@@ -38,7 +38,8 @@ func TestAnErasureAndItsFinishSurviveFaults(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "exit status 1") || strings.Count(err.Error(), "quotes the subject") != 3 {
 		t.Fatalf("verify of an incomplete erasure: %v", err)
 	}
-	s.eraseThroughFaults(receipts+"/second.json", "done", "erase", "finish", first, "--erase-unnamed")
+	// While the vault was away, the archived side call could not be compared with the messages that were then deleted.
+	s.eraseThroughFaults(receipts+"/second.json", "done", "erase", "finish", first, "--erase-unnamed", "--keep", "unsearched")
 	s.run("erase", "verify", receipts+"/first.json", "--user", "ada")
 	if left := s.stored(); len(left) > 0 {
 		t.Errorf("the vault has %q", left)

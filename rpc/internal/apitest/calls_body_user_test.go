@@ -124,3 +124,31 @@ func TestABodyUserDoesNotSplitAConversationWithoutAKey(t *testing.T) {
 		r.wantCallsOfUser(namedUser, 2)
 	}
 }
+
+func TestAReplacedBodyUserIsNoSecondUserAfterAnImport(t *testing.T) {
+	t.Parallel()
+	for _, isShared := range []bool{false, true} {
+		source, target := startForgetful(t), startForgetful(t)
+		id := source.recordWithUsers("", bodyUser).SessionId
+		source.recordWithUsers(namedUser, bodyUser)
+		if isShared {
+			source.recordWithUsers(dave, "")
+		}
+		target.importFrom(source.rig)
+		export := target.web(nil).call("POST /v1/export", `{"user": "`+namedUser+`"}`)
+		recall := target.web(nil).call("GET /v1/recall?q=zebra&user="+namedUser, "")
+		if isShared {
+			export.want(200, id).without("is old")
+			recall.want(200).without("is old")
+		} else {
+			export.want(200, "is old")
+			recall.want(200, "is old")
+		}
+		if got := target.previewUser(namedUser).Records; len(got) != 1 || got[0].Exported == isShared {
+			t.Errorf("shared=%v: the dry run lists %v", isShared, got)
+		}
+		if _, unmatched := target.exportSubject("user", bodyUser); unmatched != 1 {
+			t.Errorf("shared=%v: %d sessions are unmatched for the replaced user, want 1", isShared, unmatched)
+		}
+	}
+}

@@ -111,6 +111,8 @@ type Finding struct {
 	Reason, SourceID string
 	// Shared is true if the record holds the words of others too.
 	Shared bool
+	// HasSeveralUsers is true for a session of the subject and another user. Her export only names it.
+	HasSeveralUsers bool
 	// OtherUser is true for a near miss that names another user.
 	OtherUser bool
 	// SessionID is the session of a member, and MoveTo the session in which a span stays.

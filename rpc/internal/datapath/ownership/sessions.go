@@ -126,7 +126,10 @@ func earlier(known, t time.Time) time.Time {
 }
 
 func (f *finder) addSession(s *session, reason, sourceID string) {
-	f.add(Finding{ID: s.id, Type: stored.SessionType, Action: Erase, Reason: reason, SourceID: sourceID, Shared: s.holdsSharedSpans()})
+	f.add(Finding{
+		ID: s.id, Type: stored.SessionType, Action: Erase, Reason: reason, SourceID: sourceID,
+		Shared: s.holdsSharedSpans(), HasSeveralUsers: s.hasSeveralUsers,
+	})
 	f.nodeMarks = append(f.nodeMarks, recorded.NodeMark(s.id))
 	f.nodeMarks = append(f.nodeMarks, recorded.ConversationMarks(f.st.Digester(), s.metadata)...)
 	if s.metadata[recorded.ImportFormatMetadata] != "" {

@@ -4,6 +4,7 @@ package subject
 // so that a cluster that imports a record knows that it cannot match it.
 
 import (
+	"bytes"
 	"iter"
 	"maps"
 	"slices"
@@ -14,8 +15,13 @@ import (
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/infra/mask"
 )
 
-// anyKeyName stands for every key in Recording.lost_keys.
-const anyKeyName = "*"
+// These names in Recording.lost_keys are not keys.
+const (
+	// anyKeyName stands for every key.
+	anyKeyName = "*"
+	// replacedName says that every lost value is a replaced user, and so no second person.
+	replacedName = "*replaced"
+)
 
 // An Exporter describes the subjects of exported records.
 type Exporter struct {
@@ -87,6 +93,7 @@ func (d *Exporter) Describe(n stored.Node, thread string) (users, lostKeys []str
 		}
 	}
 	lost := map[string]bool{}
+	losesOnlyReplaced := true
 	for _, digest := range all {
 		isSubject := !isOriginals(digest) && keyOf(string(digest)) != replacedKey
 		if explained[string(digest)] || !isSubject {
@@ -105,6 +112,11 @@ func (d *Exporter) Describe(n stored.Node, thread string) (users, lostKeys []str
 			name = anyKeyName
 		}
 		lost[name] = true
+		mark := []byte(replacedMark(string(digest)))
+		losesOnlyReplaced = losesOnlyReplaced && slices.ContainsFunc(all, func(other []byte) bool { return bytes.Equal(other, mark) })
+	}
+	if len(lost) > 0 && losesOnlyReplaced {
+		lost[replacedName] = true
 	}
 	return slices.Sorted(slices.Values(users)), slices.Sorted(maps.Keys(lost)), nil
 }
@@ -112,9 +124,12 @@ func (d *Exporter) Describe(n stored.Node, thread string) (users, lostKeys []str
 // LostMarks returns the marks that stand for the lost keys of an imported record among its digests.
 func (d Digester) LostMarks(keys []string) (marks [][]byte) {
 	for _, name := range keys {
-		key := anyKey
-		if name != anyKeyName {
-			key = keyOf(d.Digest(name, ""))
+		key := keyOf(d.Digest(name, ""))
+		switch name {
+		case anyKeyName:
+			key = anyKey
+		case replacedName: // this gives the replacedMark of every lostMark
+			key = replacedKey
 		}
 		marks = append(marks, []byte(lostMark(key)))
 	}

@@ -79,7 +79,7 @@ func (p *erasurePlan) previewRecords() (all []*pb.ErasureRecord) {
 	}
 	for _, f := range p.findings.All {
 		if f.Action != ownership.Keep && !listed[f.ID] {
-			exported := f.Exported() && !p.draft.IsDecision()
+			exported := f.Exported() && !f.HasSeveralUsers && !p.draft.IsDecision()
 			all = append(all, &pb.ErasureRecord{Id: f.ID, Kind: f.Kind(), Action: string(f.Action), Reason: f.Reason, SourceId: f.SourceID, Exported: exported})
 		}
 	}

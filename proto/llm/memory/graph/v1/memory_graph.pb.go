@@ -4588,6 +4588,7 @@ type Recording struct {
 	Document *StoredDocument `protobuf:"bytes,93,opt,name=document,proto3" json:"document,omitempty"`
 	// Only in an export, of a session or a memory: the metadata keys that had a value which the export lacks, because it was
 	// masked or came second. `*` stands for any key. After an import, an erasure by such a key reports the record as unmatched.
+	// `*replaced` says that each such value was a request's user, which a named user replaced.
 	LostKeys []string `protobuf:"bytes,100,rep,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`
 	// Only in an export, of a session whose session_key is masked: the thread that its checkpoints name.
 	Thread string `protobuf:"bytes,101,opt,name=thread,proto3" json:"thread,omitempty"`
