@@ -47,6 +47,7 @@ func hasReason(err error, reason string) bool {
 const (
 	absent   = "which is not there"
 	archived = "which is archived: restore it first, to import into it"
+	changed  = "which has gained a user or become private: delete it first, to import it again"
 )
 
 // progressOf reads from an error how many chunks of the stream the server has committed before it, and what they did.
@@ -80,6 +81,8 @@ func missingIn(err error) (id, why string) {
 		why = absent
 	case hasReason(err, graph.ReasonSessionArchived):
 		why = archived
+	case hasReason(err, recorded.ReasonSessionDiffers):
+		why = changed
 	default:
 		return "", ""
 	}

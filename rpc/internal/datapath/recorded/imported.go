@@ -22,6 +22,9 @@ const ImportUndatedMetadata = "import_undated"
 // ImportExternalMetadata marks a chat whose session key an unrelated conversation of the application may have too.
 const ImportExternalMetadata = "import_external"
 
+// ReasonSessionDiffers refuses an exported session that has gained a user or the private mark since it was imported.
+const ReasonSessionDiffers = "SESSION_DIFFERS"
+
 // DerivedCallPrefix begins the id of an imported call that has none in its file.
 const DerivedCallPrefix = "import-"
 

@@ -102,9 +102,7 @@ func (s *Service) restoreSubjects(ctx context.Context, op *logpb.Import) error {
 	for _, n := range op.Nodes {
 		d := takeDescription(n)
 		d.thread = cmp.Or(d.thread, threads[n.Id])
-		described := len(d.lost) > 0 || d.ownership != nil
-		needsDigests := graph.OriginOf(n) != nil || subject.HasMasked(n.GetSession().GetMetadata())
-		if !described && !needsDigests {
+		if !needsRestoring(n, d) && n.GetSession() == nil {
 			continue
 		}
 		if st == nil {
@@ -126,6 +124,12 @@ func (s *Service) restoreSubjects(ctx context.Context, op *logpb.Import) error {
 	return nil
 }
 
+// needsRestoring reports whether a node has subjects that its metadata does not show.
+func needsRestoring(n *pb.Node, d description) bool {
+	isDescribed := len(d.lost) > 0 || d.ownership != nil
+	return isDescribed || graph.OriginOf(n) != nil || subject.HasMasked(n.GetSession().GetMetadata())
+}
+
 // restoreSubjectsOf is restoreSubjects for one node. If the node is stored already, the imported copy gets the fields
 // that the export left out or the earlier import added, so that the two compare as equal.
 func restoreSubjectsOf(st *txn.Snapshot, op *logpb.Import, n *pb.Node, d description) error {
@@ -141,6 +145,14 @@ func restoreSubjectsOf(st *txn.Snapshot, op *logpb.Import, n *pb.Node, d descrip
 	}
 	r := n.Recording
 	session := n.GetSession()
+	if session != nil && old.GetSession() != nil {
+		if err := refuseChangedSession(st, old.Node, n, d, users); err != nil {
+			return err
+		}
+	}
+	if !needsRestoring(n, d) {
+		return nil
+	}
 	if r == nil || !mask.In(session.GetMetadata()[stored.SessionKeyMetadata]) {
 		thread = ""
 	}
