@@ -58,3 +58,14 @@ func TestALaterExportAddsNothingToASessionThatHasOtherSubjectsNow(t *testing.T) 
 		})
 	}
 }
+
+func TestAnExportOfAValueThatArrivedMaskedSurvivesAnImport(t *testing.T) {
+	t.Parallel()
+	source, target := startForgetful(t), startForgetful(t)
+	source.record(obj{"session_metadata": obj{"owner": "[mail]"}, "input": "Hi.", "output": "Hello."})
+	want := source.exportFile()
+	target.importText(want, importer.Options{})
+	if got := target.exportFile(); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+}

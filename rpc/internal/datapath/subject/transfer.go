@@ -64,9 +64,10 @@ func (d *Exporter) nameOf(n *pb.Node, digest string) (string, error) {
 // its exported sources show: users as KEY=VALUE, and the keys of those that an import loses. thread is exported with a session.
 func (d *Exporter) Describe(n stored.Node, thread string) (users, lostKeys []string, err error) {
 	v := d.View
+	masked := maskedKeys(n.GetSession(), thread)
 	all, err := d.Of(v, n)
 	if err != nil || len(all) == len(metadataOf(n.Node)) { // it has only the digests of its visible entries
-		return nil, nil, err
+		return nil, masked, err
 	}
 	names := map[string]string{}
 	explained := map[string]bool{d.Digest(stored.SessionKeyMetadata, thread): true}
@@ -118,6 +119,9 @@ func (d *Exporter) Describe(n stored.Node, thread string) (users, lostKeys []str
 	if len(lost) > 0 && losesOnlyReplaced {
 		lost[replacedName] = true
 	}
+	for _, key := range masked {
+		lost[key] = true
+	}
 	return slices.Sorted(slices.Values(users)), slices.Sorted(maps.Keys(lost)), nil
 }
 
@@ -143,10 +147,17 @@ func (d Digester) Imported(s *pb.Session, lost []string, thread string) []byte {
 	if thread != "" {
 		all = append(all, d.Digest(stored.SessionKeyMetadata, thread)...)
 	}
-	for _, key := range slices.Sorted(maps.Keys(s.Metadata)) {
-		if mask.In(s.Metadata[key]) && (key != stored.SessionKeyMetadata || thread == "") {
-			lost = append(lost, key)
+	marks := d.LostMarks(slices.Concat(lost, maskedKeys(s, thread)))
+	return slices.Concat(all, slices.Concat(marks...))
+}
+
+// maskedKeys returns the metadata keys of a session whose values are masked. A thread gives the value of the session key.
+func maskedKeys(s *pb.Session, thread string) (keys []string) {
+	for key, value := range s.GetMetadata() {
+		if mask.In(value) && (key != stored.SessionKeyMetadata || thread == "") {
+			keys = append(keys, key)
 		}
 	}
-	return slices.Concat(all, slices.Concat(d.LostMarks(lost)...))
+	slices.Sort(keys)
+	return keys
 }
