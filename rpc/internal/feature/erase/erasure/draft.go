@@ -21,7 +21,7 @@ type Draft struct {
 	// Searched is true once the quotes are listed. SearchAgain is true if that search lacked an archive of the subject.
 	Searched    bool `json:"searched,omitempty"`
 	SearchAgain bool `json:"search_again,omitempty"`
-	// SearchAttempts counts the searches that have begun and not ended. It is stored from feature level 9 on.
+	// SearchAttempts counts the searches that have begun and not ended.
 	SearchAttempts int `json:"search_attempts,omitempty"`
 	// Decided is true for the replay of an erasure that left nothing to decide.
 	Decided bool `json:"decided,omitempty"`
