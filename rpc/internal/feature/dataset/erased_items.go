@@ -43,7 +43,8 @@ func (s *Service) refuseErasedItem(r *reader, req *pb.DatasetItem) {
 	}
 	namesID := names(id)
 	namesTrace := names(req.SourceTraceId)
-	isNamed := isMarked || namesID || namesTrace || names(req.SourceResponseId)
+	namesSource := namesTrace || names(req.SourceResponseId)
+	isNamed := isMarked || namesID || namesSource
 	// What is left of an erased trace belongs to other users, so it is no source for an erased id.
 	lostItsPart := namesID && namesTrace && req.SourceResponseId == ""
 	if lostItsPart || isNamed && !r.hasLiveSource(req) {

@@ -43,7 +43,8 @@ func refuseChangedSession(st *txn.Snapshot, old, imported *pb.Node, d descriptio
 		isShared = isShared || digester.HasSeveral(session.Metadata, string(digester.Imported(session, d.lost, "")), key)
 	}
 	becomesPrivate := stored.HasPrivateMark(session.Metadata) && !stored.HasPrivateMark(had)
-	if !gainsUser && !becomesPrivate && (wasShared || !isShared) {
+	becomesShared := isShared && !wasShared
+	if !gainsUser && !becomesPrivate && !becomesShared {
 		return nil
 	}
 	return &graph.Error{
