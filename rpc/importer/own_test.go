@@ -75,6 +75,16 @@ func TestAnExportIsReadAsItStands(t *testing.T) {
 	}
 }
 
+func TestAnExportThatAnotherToolRewroteIsImported(t *testing.T) {
+	_, lines := exportOf(3)
+	lines[0] = `{"memory_graph_export": {"lineage": "5d0a41c2", "revision": 812, "version": 1}}` + "\n"
+	fake, _ := serve(t)
+	got, problems, err := imported(t, fake, strings.ReplaceAll(strings.Join(lines, ""), `":`, `": `), Options{})
+	if err != nil || len(problems) > 0 || got.Created != 9 {
+		t.Errorf("%+v, %q, %v; want 9 records", got, problems, err)
+	}
+}
+
 func TestDamagedExports(t *testing.T) {
 	text, lines := exportOf(3)
 	without := func(n int) string { return strings.Join(slices.Delete(slices.Clone(lines), n, n+1), "") }

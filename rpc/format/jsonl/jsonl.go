@@ -20,6 +20,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
@@ -30,8 +31,13 @@ import (
 // Version is the version of the format. A reader refuses a higher one.
 const Version = 1
 
-// Prefix is how every export begins, up to the number of its version.
-const Prefix = `{"memory_graph_export":{"version":`
+// BeginningBytes is how much of a file [Begins] needs.
+const BeginningBytes = 64
+
+var beginning = regexp.MustCompile(`^\{ *"memory_graph_export" *: *\{`)
+
+// Begins reports whether a file begins as an export. A tool that has rewritten it may have added spaces, or sorted the keys.
+func Begins(file []byte) bool { return beginning.Match(file) }
 
 // A Header is the first line of a file.
 type Header struct {

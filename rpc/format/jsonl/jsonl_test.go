@@ -123,8 +123,13 @@ func TestRecordsComeBackAsTheyWere(t *testing.T) {
 func TestHeaderAndTrailer(t *testing.T) {
 	h := Header{Version: Version, Lineage: "5d0a41c2", Revision: math.MaxUint64}
 	line := AppendHeader(nil, h)
-	if !strings.HasPrefix(string(line), Prefix) {
-		t.Errorf("%s does not begin with %s", line, Prefix)
+	if !Begins(line[:BeginningBytes]) {
+		t.Errorf("%s does not begin an export", line)
+	}
+	for _, other := range []string{`{"memory_graph_export":"yes"}`, `{"text":"{\"memory_graph_export\":{"}`, `[{"memory_graph_export":{}}]`} {
+		if Begins([]byte(other)) {
+			t.Errorf("%s begins an export", other)
+		}
 	}
 	if got, err := Decode(line); err != nil || *got.Header != h {
 		t.Errorf("got %v, %v", got.Header, err)

@@ -1,7 +1,6 @@
 package input
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -48,7 +47,7 @@ func Inspect(s File) (Layout, error) {
 	return Layout{
 		Lines:  linesByName || scan.more,
 		JSON:   scan.first == '{' || scan.first == '[',
-		Export: bytes.HasPrefix(scan.begin, []byte(jsonl.Prefix)),
+		Export: jsonl.Begins(scan.begin),
 		Empty:  scan.first == 0,
 		CR:     scan.cr && !scan.lf,
 	}, nil
@@ -82,7 +81,7 @@ type layoutScanner struct {
 
 // Write scans p. It fails with errSeen when the rest cannot change the result.
 func (s *layoutScanner) Write(p []byte) (int, error) {
-	s.begin = append(s.begin, p[:min(len(p), len(jsonl.Prefix)-len(s.begin))]...)
+	s.begin = append(s.begin, p[:min(len(p), jsonl.BeginningBytes-len(s.begin))]...)
 	for i, b := range p {
 		separator := b <= ' ' || !s.Quoted && strings.IndexByte(jsonsyntax.Separators, b) >= 0
 		switch {

@@ -24,7 +24,7 @@ type Format struct{}
 
 // Claims reports whether the head begins an item of this format.
 func (Format) Claims(h input.Head) input.Claim {
-	return input.ClaimIf(bytes.HasPrefix(h.Text, []byte(jsonl.Prefix)))
+	return input.ClaimIf(jsonl.Begins(h.Text))
 }
 
 // Read streams the lines. It derives no ids, so it needs no digest and keeps no earlier records.
