@@ -228,7 +228,7 @@ func (rr *restoreReceipts) checkNoneMissing(rows *store.Store) error {
 	default:
 		return nil
 	}
-	return fmt.Errorf("found no erasure receipts, and %s: whoever was erased after this backup would return. "+
+	return fmt.Errorf("found no erasure receipts, and %s: data that was erased after this backup would return. "+
 		"Name the receipts with --receipts; if they are lost, or no one was erased since, pass --allow-missing-receipts", sign)
 }
 
