@@ -142,6 +142,9 @@ func (a *applier) dispatch(c *logpb.Command) (Result, error) {
 		done, err := applyImport(change, op.Import)
 		return Result{Imported: done}, err
 	case *logpb.Command_WriteRecords:
+		if err := a.checkUnerased(tenantOf(c), op.WriteRecords); err != nil {
+			return Result{}, err
+		}
 		return writeRecords(change, op.WriteRecords)
 	case *logpb.Command_SetArchive:
 		if err := a.checkSessionPolicy(op.SetArchive.Policy, op.SetArchive.State.GetSessionId()); err != nil {

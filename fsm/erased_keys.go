@@ -59,9 +59,35 @@ func KeyErasedAt(snap *store.Snapshot, t graph.Tenant, key []byte, now int64) (i
 	if err != nil || !ok {
 		return 0, err
 	}
+	return markedAt(row, max(now, sys.Instant))
+}
+
+// markedAt returns when a mark was stored, or 0 if it has expired by now.
+func markedAt(row []byte, now int64) (int64, error) {
 	var o logpb.Outcome
-	if err := proto.Unmarshal(row, &o); err != nil || o.Expires <= max(now, sys.Instant) {
+	if err := proto.Unmarshal(row, &o); err != nil || o.Expires <= now {
 		return 0, err
 	}
 	return o.Expires - int64(clientKeyTTL), nil
 }
+
+// checkUnerased refuses a plan if an erasure has marked one of its keys since it was made.
+func (a *applier) checkUnerased(t graph.Tenant, w *logpb.WriteRecords) error {
+	sys := a.batch.System()
+	for _, key := range w.Unerased {
+		row, ok, err := a.batch.Outcome(t, ErasedKeyID(sys, key))
+		var at int64
+		if ok {
+			at, err = markedAt(row, sys.Instant)
+		}
+		if err != nil {
+			return err
+		}
+		if at != 0 {
+			return errErasedMeanwhile
+		}
+	}
+	return nil
+}
+
+var errErasedMeanwhile = &graph.Error{Kind: graph.Stale, Reason: graph.ReasonPlanStale, Message: "the subject was erased concurrently; try again"}

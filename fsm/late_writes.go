@@ -28,11 +28,11 @@ func (a *applier) purgeIfLate(c *logpb.Command, refusal error) {
 	}
 }
 
-// isLate reports whether the tenant of a command, its result, or a node that it needs has been deleted. The kind of a
-// refusal does not tell: a plan whose session is gone may fail on its session key first.
+// isLate reports whether the tenant of a command, its subject, its result, or a node that it needs has been deleted. The
+// kind of a refusal does not always tell: a plan whose session is gone may fail on its session key first.
 func (a *applier) isLate(c *logpb.Command, refusal error) (bool, error) {
 	if e, ok := errors.AsType[*graph.Error](refusal); ok {
-		if e.Reason == reasonTenantDeleting || e.Reason == graph.ReasonResultDeleted {
+		if e == errErasedMeanwhile || e.Reason == reasonTenantDeleting || e.Reason == graph.ReasonResultDeleted {
 			return true, nil
 		}
 	}

@@ -3234,6 +3234,9 @@ func appendWriteRecords(b []byte, m *v11.WriteRecords) []byte {
 	if v := m.Erases; v {
 		b = putBool(putVarint(b, 56), v)
 	}
+	for _, v := range m.Unerased {
+		b = putBytes(putVarint(b, 66), v)
+	}
 	return b
 }
 
@@ -5637,6 +5640,9 @@ func sizeWriteRecords(s *sizer, m *v11.WriteRecords) (n int) {
 	if v := m.Erases; v {
 		n += 1 + s.ofBool(v)
 	}
+	for _, v := range m.Unerased {
+		n += 1 + s.ofBytes(v)
+	}
 	return n
 }
 
@@ -5657,6 +5663,8 @@ func decodeWriteRecords(d *decoder, outerEnd int, m *v11.WriteRecords) *v11.Writ
 			m.ResultIds = append(m.ResultIds, d.readString())
 		case 56:
 			m.Erases = d.readBool()
+		case 66:
+			m.Unerased = append(m.Unerased, d.readBytes())
 		default:
 			d.fail()
 		}

@@ -8,6 +8,7 @@ import (
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
+	"github.com/globalbusinessadvisors/llm-memory-graph/rpc/internal/datapath/txn"
 )
 
 func datedCallOf(user, text string, start time.Time) obj {
@@ -35,14 +36,14 @@ func TestAQueuedCallThatCommitsBeforeTheMarksIsErased(t *testing.T) {
 	}
 }
 
-func TestAQueuedCallThatCommitsAfterTheMarksIsErased(t *testing.T) {
-	t.Parallel()
-	f := startForgetful(t)
+// queueDuringErasure plans a call that begins a new session, and lets it reach a log only once its user's erasure is done.
+func (f *forgetful) queueDuringErasure(log rpc.Log) (erasure string, _ error) {
+	f.t.Helper()
 	before := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	f.record(datedCallOf(dave, "first", before))
 	proposing := make(chan struct{})
 	resume := make(chan struct{})
-	f.server.Engine.Log = &delayedLog{Log: f.log, before: func() {
+	f.server.Engine.Log = &delayedLog{Log: log, before: func() {
 		close(proposing)
 		<-resume
 	}}
@@ -52,8 +53,31 @@ func TestAQueuedCallThatCommitsAfterTheMarksIsErased(t *testing.T) {
 		refused <- err
 	}()
 	<-proposing
-	f.eraseNow(eraseUser(dave))
+	erasure = f.eraseNow(eraseUser(dave)).Erasure
 	close(resume)
-	wantRefusal(t, <-refused, codes.FailedPrecondition, "SESSION_ERASED", "a subject of the session")
+	return erasure, <-refused
+}
+
+func TestAQueuedCallThatCommitsAfterTheMarksIsErased(t *testing.T) {
+	t.Parallel()
+	for _, level := range []uint32{8, txn.Level9} {
+		f := startForgetfulAt(t, level)
+		_, err := f.queueDuringErasure(f.log)
+		wantRefusal(t, err, codes.FailedPrecondition, "SESSION_ERASED", "a subject of the session")
+		f.wantCounts(0, 0, 0, 0)
+	}
+}
+
+func TestAQueuedCallIsErasedAlthoughItsNodeCrashes(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	erasure, err := f.queueDuringErasure(crashingLog{f.log})
+	if err == nil {
+		t.Fatal("the queued call was recorded")
+	}
 	f.wantCounts(0, 0, 0, 0)
+	f.work(erasure, f.worker.Graph, func(e *pb.Erasure) bool { return len(e.Members) == len(f.company.ids) })
+	if entry := f.lastEntryWith(lateText); entry == 0 || f.company.padded < entry {
+		t.Errorf("the log is purged up to entry %d, and the text is in entry %d", f.company.padded, entry)
+	}
 }

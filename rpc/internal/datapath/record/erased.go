@@ -17,6 +17,7 @@ import (
 func (r *Result) checkErased(d *txn.Draft, c *request.Prepared) error {
 	if len(c.SessionMetadata) > 0 {
 		r.checked = c
+		erased.WatchSubject(d, c)
 	}
 	earlierSessionID, err := erased.CheckCall(d, c)
 	if earlierSessionID != "" {
@@ -50,8 +51,9 @@ func EraseLate(t *txn.Txn, results Results) error {
 	return eraseRacing(t, results.all)
 }
 
-// eraseRacing refuses and erases the committed items whose subject was marked after they were planned. An erasure mark
-// is not a condition of a plan. The erasure itself finds the items that were committed before its mark.
+// eraseRacing refuses and erases the committed items whose subject was marked after they were planned. The marks are a
+// condition only from feature level 9 on, and only of a plan's first command. The erasure itself finds the items that
+// were committed before its mark.
 func eraseRacing(t *txn.Txn, results []Result) error {
 	if possible, err := t.MayBeErased(); err != nil || !possible {
 		return err

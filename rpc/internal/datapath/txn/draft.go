@@ -41,6 +41,7 @@ type Draft struct {
 	keys     map[string]graph.Position
 	sessions map[string]*Session
 	nodes    []*logpb.NodeCondition
+	unerased map[string]bool
 
 	// Caches of reads.
 	indexReads  map[indexRead][]graph.Position
@@ -63,6 +64,7 @@ func NewDraft(t *Txn, snap *Snapshot) *Draft {
 		plannedKeys: map[keyGroup][]plannedKey{},
 		keys:        map[string]graph.Position{},
 		sessions:    map[string]*Session{},
+		unerased:    map[string]bool{},
 		indexReads:  map[indexRead][]graph.Position{},
 		arguments:   map[string]*Arguments{},
 	}
@@ -107,6 +109,10 @@ func (d *Draft) Plan() *Plan {
 	}
 	for _, id := range slices.Sorted(maps.Keys(d.sessions)) {
 		plan.Sessions = append(plan.Sessions, &d.sessions[id].Guard)
+	}
+	for _, key := range slices.Sorted(maps.Keys(d.unerased)) {
+		plan.unerased = append(plan.unerased, []byte(key))
+		plan.readAt = d.Snap.System().Applied
 	}
 	return plan
 }

@@ -74,6 +74,18 @@ func (st *Snapshot) ErasedAt(key []byte) (time.Time, error) {
 	return time.Unix(0, at), err
 }
 
+// WatchErasure makes the plan stale if an erasure marks a key in the meantime. It does nothing below feature level 9.
+func (d *Draft) WatchErasure(key []byte) {
+	if d.Snap.System().FeatureLevel < Level9 || d.unerased[string(key)] {
+		return
+	}
+	// A mark expires in apply by the time of the log, so this node's clock must not count.
+	at, err := fsm.KeyErasedAt(d.Snap.Snapshot, d.Snap.Tenant, key, 0)
+	if d.OK(err) && at == 0 {
+		d.unerased[string(key)] = true
+	}
+}
+
 // EraseSession erases a session that turned out to belong to an earlier erasure.
 func (t *Txn) EraseSession(id string) error { return t.engine.EraseLate(t.ctx, id) }
 

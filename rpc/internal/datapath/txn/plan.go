@@ -14,10 +14,13 @@ import (
 // A Plan is writes, and the conditions under which they are right.
 type Plan struct {
 	Steps []*Step
-	// Keys and Nodes are conditions of the first command, and Sessions of every command.
+	// Keys, Nodes and unerased are conditions of the first command, and Sessions of every command.
 	Keys     []*logpb.KeyCondition
 	Nodes    []*logpb.NodeCondition
+	unerased [][]byte
 	Sessions []*Guard
+	// readAt is the log index at which the keys in unerased had no mark.
+	readAt uint64
 	// Final marks the plan that completes the request. Its last command carries the caller's idempotency key.
 	Final bool
 	// ResultID or ResultIDs name the nodes that the result returns, also to a retry.
@@ -105,7 +108,7 @@ func (t *Txn) commit(p *Plan) (result fsm.Result, err error) {
 		return result, err
 	}
 	steps := withChunks(p.Steps)
-	command := &logpb.WriteRecords{Keys: p.Keys, Nodes: p.Nodes}
+	command := &logpb.WriteRecords{Keys: p.Keys, Nodes: p.Nodes, Unerased: p.unerased}
 	var orphans []*logpb.RecordWrite
 	for {
 		some := p.fill(command, steps)
@@ -174,6 +177,9 @@ func (t *Txn) commitCommand(p *Plan, records *logpb.WriteRecords, final bool) (f
 		w = t.engine.NewUnkeyedWrite(t.ctx)
 	}
 	c := WriteRecords(records)
+	if len(records.Unerased) > 0 {
+		c.EncodedAt = p.readAt // any erasure since then may have to purge this command
+	}
 	encoded, err := w.Encode(t.ctx, c)
 	if err != nil {
 		return fsm.Result{}, err

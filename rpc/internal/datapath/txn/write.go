@@ -1,6 +1,7 @@
 package txn
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -179,7 +180,7 @@ func (w *Write) Encode(ctx context.Context, c *logpb.Command) ([]byte, error) {
 	c.Fingerprint = w.fingerprint
 	c.Keyed = w.keyed && w.longLived
 	if sys := w.engine.Machine.Store().System(); sys.FeatureLevel >= Level9 {
-		c.EncodedAt = sys.Applied
+		c.EncodedAt = cmp.Or(c.EncodedAt, sys.Applied)
 	}
 	encoded, err := fsm.EncodeCommand(c)
 	if err != nil {

@@ -88,6 +88,16 @@ func CheckSubject(d *txn.Draft, c *request.Prepared, date time.Time) error {
 	return checkSubjects(d, c.SessionMetadata, date, "session_metadata", "a subject of the session")
 }
 
+// WatchSubject makes the plan of a call stale if an erasure that would refuse it begins in the meantime.
+func WatchSubject(d *txn.Draft, c *request.Prepared) {
+	if d.Txn.IncludesErased() || isNew(d, stored.FirstTime(c.Start, c.End)) {
+		return
+	}
+	for key, value := range c.SessionMetadata {
+		d.WatchErasure(recorded.SubjectMark(d.Snap.Digester(), key, value))
+	}
+}
+
 func checkSubjects(d *txn.Draft, metadata map[string]string, date time.Time, field, what string) error {
 	if isNew(d, date) {
 		return nil

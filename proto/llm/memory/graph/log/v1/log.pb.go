@@ -328,8 +328,8 @@ type Command struct {
 	Keyed bool `protobuf:"varint,4,opt,name=keyed,proto3" json:"keyed,omitempty"`
 	// The caller's credential, which becomes written_by of the records that the command writes. Ignored below feature level 2.
 	CredentialId string `protobuf:"bytes,5,opt,name=credential_id,json=credentialId,proto3" json:"credential_id,omitempty"`
-	// The last log index that the proposer had applied when it encoded the command. If the command loses a race with an
-	// erasure, apply extends the purges that end after that index. Set from feature level 9 on.
+	// A log index that the proposer had applied before it checked the command against erasures. If the command loses a race
+	// with an erasure, apply extends the purges that end after that index. Set from feature level 9 on.
 	EncodedAt uint64 `protobuf:"varint,6,opt,name=encoded_at,json=encodedAt,proto3" json:"encoded_at,omitempty"`
 	// Types that are valid to be assigned to Operation:
 	//

@@ -36,7 +36,9 @@ type WriteRecords struct {
 	// Further nodes that the command returns.
 	ResultIds []string `protobuf:"bytes,6,rep,name=result_ids,json=resultIds,proto3" json:"result_ids,omitempty"`
 	// The deletions belong to an erasure, and their events say so. Needs feature level 8.
-	Erases        bool `protobuf:"varint,7,opt,name=erases,proto3" json:"erases,omitempty"`
+	Erases bool `protobuf:"varint,7,opt,name=erases,proto3" json:"erases,omitempty"`
+	// Keys that no erasure of the last 24 hours may have marked. Needs feature level 9.
+	Unerased      [][]byte `protobuf:"bytes,8,rep,name=unerased,proto3" json:"unerased,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -118,6 +120,13 @@ func (x *WriteRecords) GetErases() bool {
 		return x.Erases
 	}
 	return false
+}
+
+func (x *WriteRecords) GetUnerased() [][]byte {
+	if x != nil {
+		return x.Unerased
+	}
+	return nil
 }
 
 // NodeCondition holds if a node exists and, if there is a digest, is unchanged.
@@ -583,7 +592,7 @@ var File_llm_memory_graph_log_v1_records_proto protoreflect.FileDescriptor
 
 const file_llm_memory_graph_log_v1_records_proto_rawDesc = "" +
 	"\n" +
-	"%llm/memory/graph/log/v1/records.proto\x12\x17llm.memory.graph.log.v1\x1a&llm/memory/graph/v1/memory_graph.proto\"\xe0\x02\n" +
+	"%llm/memory/graph/log/v1/records.proto\x12\x17llm.memory.graph.log.v1\x1a&llm/memory/graph/v1/memory_graph.proto\"\xfc\x02\n" +
 	"\fWriteRecords\x129\n" +
 	"\x04keys\x18\x01 \x03(\v2%.llm.memory.graph.log.v1.KeyConditionR\x04keys\x12E\n" +
 	"\bsessions\x18\x02 \x03(\v2).llm.memory.graph.log.v1.SessionConditionR\bsessions\x12<\n" +
@@ -592,7 +601,8 @@ const file_llm_memory_graph_log_v1_records_proto_rawDesc = "" +
 	"\x05nodes\x18\x05 \x03(\v2&.llm.memory.graph.log.v1.NodeConditionR\x05nodes\x12\x1d\n" +
 	"\n" +
 	"result_ids\x18\x06 \x03(\tR\tresultIds\x12\x16\n" +
-	"\x06erases\x18\a \x01(\bR\x06erases\"S\n" +
+	"\x06erases\x18\a \x01(\bR\x06erases\x12\x1a\n" +
+	"\bunerased\x18\b \x03(\fR\bunerased\"S\n" +
 	"\rNodeCondition\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\fR\x06digest\x12\x1a\n" +
