@@ -39,7 +39,8 @@ def watch_an_outage(browser: Browser, binary: Path, axe: Path | None, pictures: 
         expect(state.get_by_text("healthy", exact=True)).to_be_visible()
         for job in ("archival", "backups", "embedding", "evaluation", "extraction", "retention"):
             row = page.get_by_role("row").filter(has=page.get_by_text(job, exact=True))
-            expect(row.locator(".tag")).to_have_text("enabled" if job == "retention" else "off")
+            expect(row.locator(".tag")).to_have_text("enabled" if job in ("evaluation", "retention") else "off")
+        expect(page.get_by_text("so only checks run")).to_be_visible()
 
         own.send_signal(signal.SIGSTOP)
         expect(outdated).to_contain_text("is not answering")
