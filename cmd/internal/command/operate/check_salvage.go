@@ -79,7 +79,7 @@ func copyOperatorKey(from, to string) error {
 	if err != nil {
 		return err
 	}
-	return os.WriteFile(config.OperatorKeyFile(to), key, 0o600)
+	return os.WriteFile(config.OperatorKeyFile(to), key, 0o600) // #nosec G703 -- the operator names both directories
 }
 
 func salvageText(r SalvageResult, f checkFlags) string {

@@ -163,7 +163,7 @@ func (s *StoredGraph) SessionsOrKeys(ids []string) (map[string]*StoredSession, e
 	results, err := s.Conversations(list)
 	for i, result := range results {
 		if sessions := result.CallSessionIds; len(sessions) > 0 {
-			found[ids[i]] = &StoredSession{ID: sessions[len(sessions)-1]}
+			found[ids[i]] = &StoredSession{ID: sessions[len(sessions)-1]} // #nosec G602 -- there is one result for each id
 		}
 	}
 	return found, err
