@@ -120,13 +120,27 @@ func eraseUsers(t *testing.T, c *cluster.Cluster, node *cluster.Node, users []st
 	}
 	asking.Wait()
 	check(t, errors.Join(failures...))
+	// The search for quotes has no room for so much chat. That gap must be the only open decision.
+	for _, e := range awaitErasures(t, erasures, func(e *pb.Erasure) bool { return e.FinishedAt != nil }) {
+		if e.Unsearched == 0 || e.Undecided != 1 {
+			t.Fatalf("got %v, want only the gap of a partial search", e)
+		}
+		must(erasures.Erase(t.Context(), &pb.EraseRequest{Finish: &pb.ErasureDecision{ErasureId: e.ErasureId, KeepAll: true}}))(t)
+	}
+	awaitErasures(t, erasures, func(e *pb.Erasure) bool { return e.State == "done" })
+}
+
+// awaitErasures returns all erasures, once each of them meets a condition.
+func awaitErasures(t *testing.T, erasures graphgrpc.ErasureServiceClient, meets func(*pb.Erasure) bool) (all []*pb.Erasure) {
 	eventually(t, func() error {
 		list, err := erasures.List(t.Context(), &pb.ListErasuresRequest{})
-		for _, e := range list.GetErasures() {
-			if e.State != "done" {
-				return fmt.Errorf("not done: %v", e)
+		all = list.GetErasures()
+		for _, e := range all {
+			if !meets(e) {
+				return fmt.Errorf("still waiting for %v", e)
 			}
 		}
 		return err
 	})
+	return all
 }
