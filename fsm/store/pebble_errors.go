@@ -1,29 +1,16 @@
+//go:build !wasip1
+
 package store
 
 // This file tells corruption from the other errors of Pebble, and reports it.
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 )
-
-// An engineDamage is corruption that one engine has found.
-type engineDamage struct {
-	error
-	inService context.Context
-}
-
-func (d engineDamage) Unwrap() error { return d.error }
-
-// IsOfReplacedState reports whether Options.OnError got an error about files that Install has replaced since.
-func IsOfReplacedState(err error) bool {
-	damage, ok := errors.AsType[engineDamage](err)
-	return ok && damage.inService.Err() != nil
-}
 
 // kindOf wraps Pebble's corruption errors with ErrDamaged, and with the file name if it is known. Offsets in these
 // errors exclude the file header.
