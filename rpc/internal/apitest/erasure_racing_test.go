@@ -1,6 +1,8 @@
 package apitest
 
 import (
+	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -36,8 +38,9 @@ func TestAQueuedCallThatCommitsBeforeTheMarksIsErased(t *testing.T) {
 	}
 }
 
-// queueDuringErasure plans a call that begins a new session, and lets it reach a log only once its user's erasure is done.
-func (f *forgetful) queueDuringErasure(log rpc.Log) (erasure string, _ error) {
+// queueDuringErasure plans a call that begins a new session, and lets its last message reach a log only once its user's
+// erasure is done. The call has as many earlier messages of 10 kB as history says.
+func (f *forgetful) queueDuringErasure(log rpc.Log, history int) (erasure string, _ error) {
 	f.t.Helper()
 	before := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
 	f.record(datedCallOf(dave, "first", before))
@@ -47,9 +50,15 @@ func (f *forgetful) queueDuringErasure(log rpc.Log) (erasure string, _ error) {
 		close(proposing)
 		<-resume
 	}}
+	var input []any
+	for i := range history {
+		input = append(input, obj{"role": "user", "content": strconv.Itoa(i) + strings.Repeat(" padding.", 1100)})
+	}
+	call := datedCallOf(dave, "queued", before)
+	call["input"] = append(input, obj{"role": "user", "content": lateText})
 	refused := make(chan error)
 	go func() {
-		_, err := f.tryRecord(datedCallOf(dave, lateText, before))
+		_, err := f.tryRecord(call)
 		refused <- err
 	}()
 	<-proposing
@@ -62,7 +71,7 @@ func TestAQueuedCallThatCommitsAfterTheMarksIsErased(t *testing.T) {
 	t.Parallel()
 	for _, level := range []uint32{8, txn.Level9} {
 		f := startForgetfulAt(t, level)
-		_, err := f.queueDuringErasure(f.log)
+		_, err := f.queueDuringErasure(f.log, 0)
 		wantRefusal(t, err, codes.FailedPrecondition, "SESSION_ERASED", "a subject of the session")
 		f.wantCounts(0, 0, 0, 0)
 	}
@@ -70,14 +79,18 @@ func TestAQueuedCallThatCommitsAfterTheMarksIsErased(t *testing.T) {
 
 func TestAQueuedCallIsErasedAlthoughItsNodeCrashes(t *testing.T) {
 	t.Parallel()
-	f := startForgetful(t)
-	erasure, err := f.queueDuringErasure(crashingLog{f.log})
-	if err == nil {
-		t.Fatal("the queued call was recorded")
-	}
-	f.wantCounts(0, 0, 0, 0)
-	f.work(erasure, f.worker.Graph, func(e *pb.Erasure) bool { return len(e.Members) == len(f.company.ids) })
-	if entry := f.lastEntryWith(lateText); entry == 0 || f.company.padded < entry {
-		t.Errorf("the log is purged up to entry %d, and the text is in entry %d", f.company.padded, entry)
+	for name, history := range map[string]int{"one commit": 0, "between two commits": 300} {
+		t.Run(name, func(t *testing.T) {
+			f := startForgetful(t)
+			erasure, err := f.queueDuringErasure(crashingLog{f.log}, history)
+			if err == nil {
+				t.Fatal("the queued call was recorded")
+			}
+			f.wantCounts(0, 0, 0, 0)
+			f.work(erasure, f.worker.Graph, func(e *pb.Erasure) bool { return len(e.Members) == len(f.company.ids) })
+			if entry := f.lastEntryWith(lateText); entry == 0 || f.company.padded < entry {
+				t.Errorf("the log is purged up to entry %d, and the text is in entry %d", f.company.padded, entry)
+			}
+		})
 	}
 }

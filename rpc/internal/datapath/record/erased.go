@@ -52,8 +52,7 @@ func EraseLate(t *txn.Txn, results Results) error {
 }
 
 // eraseRacing refuses and erases the committed items whose subject was marked after they were planned. The marks are a
-// condition only from feature level 9 on, and only of a plan's first command. The erasure itself finds the items that
-// were committed before its mark.
+// condition only from feature level 9 on. The erasure itself finds the items that were committed before its mark.
 func eraseRacing(t *txn.Txn, results []Result) error {
 	if possible, err := t.MayBeErased(); err != nil || !possible {
 		return err

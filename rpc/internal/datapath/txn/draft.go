@@ -259,7 +259,7 @@ func (d *Draft) DropConditions() {
 
 // ConditionBytes returns an upper bound of the size of the plan's conditions.
 func (d *Draft) ConditionBytes() int {
-	return NodeOverhead*(len(d.sessions)+len(d.nodes)) + 2*graph.LookupKeyBytes*len(d.keys)
+	return NodeOverhead*(len(d.sessions)+len(d.nodes)) + 2*graph.LookupKeyBytes*(len(d.keys)+len(d.unerased))
 }
 
 // Reads returns the number of stored nodes and index ranges that the draft has read.

@@ -79,11 +79,19 @@ func (d *Draft) WatchErasure(key []byte) {
 	if d.Snap.System().FeatureLevel < Level9 || d.unerased[string(key)] {
 		return
 	}
-	// A mark expires in apply by the time of the log, so this node's clock must not count.
-	at, err := fsm.KeyErasedAt(d.Snap.Snapshot, d.Snap.Tenant, key, 0)
-	if d.OK(err) && at == 0 {
+	if isMarked, err := d.isMarked(key); d.OK(err) && !isMarked {
 		d.unerased[string(key)] = true
 	}
+}
+
+// isMarked reports whether apply would find a mark of a key.
+func (d *Draft) isMarked(key []byte) (bool, error) {
+	if possible, err := d.Txn.MayBeErased(); err != nil || !possible {
+		return false, err
+	}
+	// A mark expires in apply by the time of the log, so this node's clock must not count.
+	at, err := fsm.KeyErasedAt(d.Snap.Snapshot, d.Snap.Tenant, key, 0)
+	return at != 0, err
 }
 
 // EraseSession erases a session that turned out to belong to an earlier erasure.

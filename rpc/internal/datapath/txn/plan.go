@@ -14,11 +14,12 @@ import (
 // A Plan is writes, and the conditions under which they are right.
 type Plan struct {
 	Steps []*Step
-	// Keys, Nodes and unerased are conditions of the first command, and Sessions of every command.
-	Keys     []*logpb.KeyCondition
-	Nodes    []*logpb.NodeCondition
-	unerased [][]byte
+	// Keys and Nodes are conditions of the first command.
+	Keys  []*logpb.KeyCondition
+	Nodes []*logpb.NodeCondition
+	// Sessions and unerased are conditions of every command.
 	Sessions []*Guard
+	unerased [][]byte
 	// readAt is the log index at which the keys in unerased had no mark.
 	readAt uint64
 	// Final marks the plan that completes the request. Its last command carries the caller's idempotency key.
@@ -108,7 +109,7 @@ func (t *Txn) commit(p *Plan) (result fsm.Result, err error) {
 		return result, err
 	}
 	steps := withChunks(p.Steps)
-	command := &logpb.WriteRecords{Keys: p.Keys, Nodes: p.Nodes, Unerased: p.unerased}
+	command := &logpb.WriteRecords{Keys: p.Keys, Nodes: p.Nodes}
 	var orphans []*logpb.RecordWrite
 	for {
 		some := p.fill(command, steps)
@@ -147,8 +148,9 @@ func notifyCommitted(steps []*Step) {
 	}
 }
 
-// fill adds the session conditions and the first steps to a command, and returns those steps.
+// fill adds the conditions of every command and the first steps to a command, and returns those steps.
 func (p *Plan) fill(command *logpb.WriteRecords, steps []*Step) []*Step {
+	command.Unerased = p.unerased
 	for _, s := range p.Sessions {
 		if s.Guarded {
 			command.Sessions = append(command.Sessions, &logpb.SessionCondition{Id: s.ID, Updated: s.Updated})

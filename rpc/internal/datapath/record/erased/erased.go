@@ -96,6 +96,9 @@ func WatchSubject(d *txn.Draft, c *request.Prepared) {
 	for key, value := range c.SessionMetadata {
 		d.WatchErasure(recorded.SubjectMark(d.Snap.Digester(), key, value))
 	}
+	for _, user := range c.Chat.GetOtherUsers() {
+		d.WatchErasure(recorded.SubjectMark(d.Snap.Digester(), recorded.UserMetadata, user))
+	}
 }
 
 func checkSubjects(d *txn.Draft, metadata map[string]string, date time.Time, field, what string) error {
