@@ -270,7 +270,7 @@ bench-security: build ## compare AddPrompt throughput with and without TLS, keys
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph $(GO) test -run '^$$' -bench SecurityOverhead -benchtime 6x ./cmd/internal/clitest
 
 bench-onsets: SEEDS := 100
-bench-onsets: ## simulate hourly checks for onsets: the delays of their starts and ends, and false alarms (over 15 minutes; SEEDS=100, FIRST_SEED=1000)
+bench-onsets: ## simulate hourly checks for onsets: the delays of their starts and ends, and false alarms (about half an hour; SEEDS=100, FIRST_SEED=1000)
 	$(GO) test -timeout 2h -v -run HourlyChecks ./rpc/internal/feature/usage/changes -args -onset-seeds $(SEEDS) -first-onset-seed $(or $(FIRST_SEED),1000)
 
 bench-check: build ## measure the CPU and the memory of one check for changes and onsets (CALLS=250000)
@@ -352,13 +352,13 @@ sim-replay: ## replay a simulated cluster bit for bit on wazero (a minute or two
 	MEMORY_GRAPH_SIM_REPLAY=1 $(GO) test -count=1 -timeout 4h -v ./jepsen/sim/replay
 
 CRASH_ROUNDS := 100
-crash: ## repeatedly kill -9 a server during imports and single writes (CRASH_ROUNDS=100, MEMORY_GRAPH_CRASH_SEED, BUDGET=10m)
+crash: ## repeatedly kill -9 a server during imports and single writes: about half an hour (CRASH_ROUNDS=100, MEMORY_GRAPH_CRASH_SEED, BUDGET=10m)
 	MEMORY_GRAPH_CRASH_ROUNDS=$(CRASH_ROUNDS) $(GO) test -count=1 -timeout 4h -v -run '^(TestCrash|TestKilledImports)$$' ./jepsen/crash
 
 crash-archives: build ## kill the leader 200 times while sessions are archived, restored and erased (about 3 minutes)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_FAULTS=long $(GO) test -count=1 -timeout 4h -v -run '^TestLeadersDie' ./jepsen/e2e/workflow
 
-conformance: build ## run the whole conformance suite against three nodes, each case in isolation (BUDGET=10m)
+conformance: build ## run the whole conformance suite against three nodes, each case in isolation: about an hour (BUDGET=10m)
 	MEMORY_GRAPH_BINARY=$(BIN)/memory-graph MEMORY_GRAPH_FAULTS=long $(GO) test -count=1 -timeout 2h -v -run '^TestAClusterConforms$$' ./jepsen
 
 CHECKS := 10000
