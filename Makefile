@@ -352,7 +352,7 @@ sim-replay: ## replay a simulated cluster bit for bit on wazero (a minute or two
 	MEMORY_GRAPH_SIM_REPLAY=1 $(GO) test -count=1 -timeout 4h -v ./jepsen/sim/replay
 
 CRASH_ROUNDS := 100
-crash: ## repeatedly kill -9 a server during imports and single writes: about half an hour (CRASH_ROUNDS=100, MEMORY_GRAPH_CRASH_SEED, BUDGET=10m)
+crash: ## repeatedly kill -9 a server during imports and single writes: about 45 minutes (CRASH_ROUNDS=100, MEMORY_GRAPH_CRASH_SEED, BUDGET=10m)
 	MEMORY_GRAPH_CRASH_ROUNDS=$(CRASH_ROUNDS) $(GO) test -count=1 -timeout 4h -v -run '^(TestCrash|TestKilledImports)$$' ./jepsen/crash
 
 crash-archives: build ## kill the leader 200 times while sessions are archived, restored and erased (about 3 minutes)
