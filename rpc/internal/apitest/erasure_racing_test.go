@@ -39,7 +39,7 @@ func TestAQueuedCallThatCommitsBeforeTheMarksIsErased(t *testing.T) {
 }
 
 // queueDuringErasure plans a call that begins a new session, and lets its last message reach a log only once its user's
-// erasure is done. The call has as many earlier messages of 10 kB as history says.
+// erasure is done. history is the number of earlier messages, of 10 kB each.
 func (f *forgetful) queueDuringErasure(log rpc.Log, history int) (erasure string, _ error) {
 	f.t.Helper()
 	before := time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)
