@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/types/known/structpb"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	pb "github.com/globalbusinessadvisors/llm-memory-graph/proto/llm/memory/graph/v1"
 	"github.com/globalbusinessadvisors/llm-memory-graph/rpc"
@@ -93,4 +95,39 @@ func TestAQueuedCallIsErasedAlthoughItsNodeCrashes(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestAQueuedImportOfASharedChatIsErasedWithItsSecondUser(t *testing.T) {
+	t.Parallel()
+	f := startForgetful(t)
+	f.record(obj{"input": "first", "output": "a", "session_metadata": obj{"user_id": dave}})
+	proposing := make(chan struct{})
+	resume := make(chan struct{})
+	f.server.Engine.Log = &delayedLog{Log: crashingLog{f.log}, before: func() {
+		close(proposing)
+		<-resume
+	}}
+	answer := &pb.ImportAnswer{
+		Id: "answer",
+		Call: &pb.RecordCallRequest{
+			SessionKey:      "channel",
+			SessionMetadata: map[string]string{"user_id": "erin"},
+			StartTime:       timestamppb.New(time.Date(2020, 1, 1, 0, 0, 0, 0, time.UTC)),
+			Input:           structpb.NewStringValue(lateText),
+			Output:          structpb.NewStringValue("a"),
+		},
+		OtherUsers: []string{dave},
+	}
+	failed := make(chan error)
+	go func() {
+		_, err := f.importChunks(&pb.ImportRequest{Traffic: &pb.ImportTraffic{Answers: []*pb.ImportAnswer{answer}}})
+		failed <- err
+	}()
+	<-proposing
+	f.eraseNow(&pb.EraseRequest{User: dave})
+	close(resume)
+	if err := <-failed; err == nil {
+		t.Fatal("the import succeeded")
+	}
+	f.wantStored("after the crash", lateText, false)
 }
