@@ -4,6 +4,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -14,6 +15,12 @@ import (
 // Pebble compacts L0 where it is deepest. The tables of rows with ascending keys overlap little, so they stay there. From
 // 500 tables on, Pebble compacts after every flush, still where L0 is deepest: it then rewrites the indexes with random
 // keys for each flush instead of once for mergedSublevels. This file drains the old tables from L0 before that happens.
+//
+// It also drains staircases. If three flushes write the keys 1 to 10, 9 to 20 and 19 to 30, no key is in more than two
+// tables, so Pebble leaves them. But each table lies on the previous one, and so adds a sublevel that every read searches.
+
+// maxSublevels is the height at which a staircase leaves L0.
+const maxSublevels = 2 * mergedSublevels
 
 // Once L0 has maxL0Tables, all but the keptL0Tables newest leave it. Those are more than mergedSublevels flushes write.
 const (
@@ -91,18 +98,10 @@ func (e *pebbleEngine) drainL0(ctx context.Context) {
 // tables in it, but takes a whole group out of L0 for any of its keys. A step therefore has only the first key of a group,
 // or reaches from there to the first key of the last group that is merged with it. A single table is moved, not rewritten.
 func drainSteps(levels [][]pebble.SSTableInfo) (steps []keyRange) {
-	if len(levels[0]) < maxL0Tables {
-		return nil
-	}
-	var ages []pebble.SeqNum
-	for _, t := range levels[0] {
-		ages = append(ages, t.LargestSeqNum)
-	}
-	slices.Sort(ages)
-	newestDrained := ages[len(ages)-keptL0Tables-1]
+	oldestKept := oldestKeptTable(levels[0])
 	afterSmall := false
 	for _, g := range overlappingGroups(levels[0]) {
-		if g.oldest > newestDrained {
+		if g.oldest >= oldestKept && !g.isHighStaircase() {
 			afterSmall = false
 			continue
 		}
@@ -118,11 +117,65 @@ func drainSteps(levels [][]pebble.SSTableInfo) (steps []keyRange) {
 	return steps
 }
 
+// oldestKeptTable returns the sequence number of the oldest table for which L0 has room, or 0 if it has room for all.
+func oldestKeptTable(tables []pebble.SSTableInfo) pebble.SeqNum {
+	if len(tables) < maxL0Tables {
+		return 0
+	}
+	return sortedByAge(tables)[len(tables)-keptL0Tables].LargestSeqNum
+}
+
+// sortedByAge returns a copy of tables with the oldest first.
+func sortedByAge(tables []pebble.SSTableInfo) []pebble.SSTableInfo {
+	return slices.SortedFunc(slices.Values(tables), func(a, b pebble.SSTableInfo) int {
+		return cmp.Compare(a.LargestSeqNum, b.LargestSeqNum)
+	})
+}
+
 // tableGroup is a set of L0 tables that overlap, directly or through others. They can leave L0 only together.
 type tableGroup struct {
 	keyRange
+	tables []pebble.SSTableInfo
 	bytes  uint64
 	oldest pebble.SeqNum
+}
+
+// isHighStaircase reports whether the group takes maxSublevels, and is nowhere deep enough for Pebble to compact it.
+func (g tableGroup) isHighStaircase() bool {
+	return g.sublevels() >= maxSublevels && g.depth() < mergedSublevels
+}
+
+// sublevels returns the height of the group. A table lies above all older tables that it overlaps.
+func (g tableGroup) sublevels() int {
+	tables := sortedByAge(g.tables)
+	heights := make([]int, len(tables))
+	for i, t := range tables {
+		for j, older := range tables[:i] {
+			if coversKey(older, t.Smallest.UserKey) || coversKey(t, older.Smallest.UserKey) {
+				heights[i] = max(heights[i], heights[j])
+			}
+		}
+		heights[i]++
+	}
+	return slices.Max(heights)
+}
+
+// depth returns the largest number of tables that span one key.
+func (g tableGroup) depth() (deepest int) {
+	for _, t := range g.tables {
+		depth := 0
+		for _, other := range g.tables {
+			if coversKey(other, t.Smallest.UserKey) {
+				depth++
+			}
+		}
+		deepest = max(deepest, depth)
+	}
+	return deepest
+}
+
+func coversKey(t pebble.SSTableInfo, key []byte) bool {
+	return bytes.Compare(t.Smallest.UserKey, key) <= 0 && bytes.Compare(key, t.Largest.UserKey) <= 0
 }
 
 // overlappingGroups sorts tables by key, and returns their groups in that order.
@@ -135,6 +188,7 @@ func overlappingGroups(tables []pebble.SSTableInfo) (groups []tableGroup) {
 		}
 		g := &groups[len(groups)-1]
 		g.upper = later(g.upper, r.upper)
+		g.tables = append(g.tables, t)
 		g.bytes += t.Size
 		g.oldest = min(g.oldest, t.LargestSeqNum)
 	}

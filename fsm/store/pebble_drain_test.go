@@ -100,6 +100,24 @@ func TestTheDrainMergesSmallAscendingTables(t *testing.T) {
 	})
 }
 
+func TestAStaircaseOfTablesStaysLow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFlushFixture(t, testOptions(t))
+		f.write(nil, kindNode)
+		var highest int32
+		for range 5 * maxSublevels {
+			f.rows-- // each flush rewrites the last row of the previous one
+			f.write(nil, kindNode, kindNode)
+			f.flush()
+			highest = max(highest, f.e.db.Metrics().Levels[0].Sublevels)
+		}
+		if highest != maxSublevels-1 {
+			t.Errorf("L0 had up to %d sublevels, want %d", highest, maxSublevels-1)
+		}
+		f.wantAllRows()
+	})
+}
+
 func TestTheDrainYieldsToAPurge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFlushFixture(t, testOptions(t))
