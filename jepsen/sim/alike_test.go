@@ -282,7 +282,7 @@ func (l *list) next() request {
 		return called("CreateEdge", service.CreateEdge, &pb.CreateEdgeRequest{Edge: e}, nil)
 	case n < 14:
 		return called("DeleteNode", service.DeleteNode, &pb.DeleteNodeRequest{NodeId: prompt}, nil)
-	case n < 15 && l.count%3 == 0:
+	case n < 15 && l.count%3 == 0 && len(l.sessions) > 2: // with fewer sessions, most later requests would be refused
 		return called("DeleteSession", service.DeleteSession, &pb.DeleteSessionRequest{SessionId: session}, nil)
 	case n < 17:
 		return called("GetEdges", service.GetEdges, &pb.GetEdgesRequest{NodeId: prompt}, nil)
