@@ -27,8 +27,8 @@ NORACE_TESTS    = $(shell { grep -hx -A1 //test:norace $(call marked,//test:nora
 NORACE_PATTERN  = '^($(NORACE_TESTS))$$'
 
 # Separate from cover: counting statements under the race detector is three times as slow.
-race: build ## run the race detector on every package whose tests work in their own process (needs gcc)
-	CGO_ENABLED=1 $(GOTEST) -short $(RACE_FLAGS) -p 2 -skip '^TestProcess$$' \
+race: build ## run the race detector on every package whose tests work in their own process: about an hour (needs gcc)
+	CGO_ENABLED=1 $(GOTEST) -short $(RACE_FLAGS) -timeout 2h -p 2 -skip '^TestProcess$$' \
 		$$($(GO) list ./... | grep -vE '^$(MODULE)/(deploy|jepsen)(/|$$)') ./jepsen/internal/client ./jepsen/sim ./jepsen/internal/workload
 
 # A module of its own, so that the main module depends on no provider. After changing go.mod, run `go mod tidy` there too.
