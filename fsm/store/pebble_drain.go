@@ -117,7 +117,8 @@ func drainSteps(levels [][]pebble.SSTableInfo) (steps []keyRange) {
 	return steps
 }
 
-// oldestKeptTable returns the sequence number of the oldest table for which L0 has room, or 0 if it has room for all.
+// oldestKeptTable returns the sequence number of the oldest of the keptL0Tables newest tables.
+// Below maxL0Tables it returns 0, so that no table is drained for its age.
 func oldestKeptTable(tables []pebble.SSTableInfo) pebble.SeqNum {
 	if len(tables) < maxL0Tables {
 		return 0
@@ -160,7 +161,7 @@ func (g tableGroup) sublevels() int {
 	return slices.Max(heights)
 }
 
-// depth returns the largest number of tables that span one key.
+// depth returns the largest number of tables that cover one key.
 func (g tableGroup) depth() (deepest int) {
 	for _, t := range g.tables {
 		depth := 0
